@@ -405,7 +405,9 @@ fn a_cluster_grows_rests_loses_a_zone_and_starts_again() {
         let grown = cluster.talk("grown");
         // Each node hears of each replica that has moved.
         assert!(grown.octets <= 500 * nodes * replicas, "{grown:?}");
-        assert!(grown.time <= Duration::from_secs(5 + replicas / nodes * 2), "{grown:?}");
+        // The founders have all replicas at first, and each sends a few at a time.
+        let sent = replicas / (FOUNDERS * Placement::default().moves_per_node_max) as u64;
+        assert!(grown.time <= Duration::from_secs(5 + replicas / nodes * 2 + sent), "{grown:?}");
         sleep(Duration::from_secs(30)).await;
         cluster.talk("calmed down");
 
