@@ -25,6 +25,7 @@ pub mod load;
 pub mod metrics;
 pub mod mqtt;
 pub mod network;
+pub mod onem2m;
 pub mod oracle;
 pub mod power_cut;
 pub mod process;

@@ -18,6 +18,7 @@ pub mod idle;
 pub mod idle_server;
 pub mod members;
 pub mod observe;
+pub mod onem2m;
 pub mod overload;
 pub mod pace;
 mod rates;

@@ -20,8 +20,10 @@ mod fan_out_registry;
 mod gather;
 mod internal;
 mod members;
+mod names;
 mod notified;
 mod observe;
+mod onem2m;
 mod own_commands;
 mod parameter_changes;
 mod pending;
@@ -325,10 +327,15 @@ impl Desk {
             Ok(replica) => replica,
             Err(elsewhere) => return answer(elsewhere),
         };
-        let mut routed = RoutedRequest { subtree, request, id, shard, responsible, deadline, answer };
+        let routed = RoutedRequest { subtree, request, id, shard, responsible, deadline, answer };
         if let Some(correlation) = routed.request.later().cloned() {
             return self.defer(routed, correlation);
         }
+        if routed.request.onem2m.is_some() { self.enter_onem2m(routed) } else { self.dispatch(routed) }
+    }
+
+    /// Carries out a request whose target is a path.
+    fn dispatch(&self, mut routed: RoutedRequest) {
         if channel::answered_at(&routed.request.target).is_some() {
             let Some(open) = self.open(routed, Kind::Write) else { return };
             return self.take_answer(open);
@@ -341,6 +348,11 @@ impl Desk {
         }
         if kind == Kind::Read {
             return self.retrieve(routed);
+        }
+        if routed.request.onem2m.is_some() {
+            // Its edge has checked the members of a group, and it changes no device.
+            let Some(open) = self.open(routed, kind) else { return };
+            return open.write(None);
         }
         let routed = self.with_device_action(self.with_mandatory_lists(routed));
         let Some(open) = self.open(routed, kind) else { return };

@@ -21,6 +21,7 @@ mod device;
 mod encode;
 mod fields;
 mod names;
+mod onem2m;
 mod outbox;
 mod placement;
 mod primitive;

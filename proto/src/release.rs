@@ -42,11 +42,13 @@ pub enum Feature {
     LinkIndexComplete,
     /// Merging shards: `plan_merge`, `merge` and `end_merge` in the directory's log, `part.merge` in a shard's.
     Merge,
+    /// oneM2M: its requests, the extras of resources, `patch` and the claims on names in the log, and events in the outbox.
+    OneM2m,
 }
 
 impl Feature {
     /// All features of this release.
-    pub const ALL: [Feature; 11] = [
+    pub const ALL: [Feature; 12] = [
         Feature::Placement,
         Feature::KeysGroup,
         Feature::Split,
@@ -58,6 +60,7 @@ impl Feature {
         Feature::LinkIndex,
         Feature::LinkIndexComplete,
         Feature::Merge,
+        Feature::OneM2m,
     ];
 
     /// Returns the name under which the feature is stored, sent and shown.
@@ -74,6 +77,7 @@ impl Feature {
             Feature::LinkIndex => "link-index",
             Feature::LinkIndexComplete => "link-index-complete",
             Feature::Merge => "merge",
+            Feature::OneM2m => "onem2m",
         }
     }
 
@@ -88,7 +92,8 @@ impl Feature {
             | Feature::DirectoryRecords
             | Feature::LinkIndex
             | Feature::LinkIndexComplete
-            | Feature::Merge => "0.3.0",
+            | Feature::Merge
+            | Feature::OneM2m => "0.3.0",
         }
     }
 

@@ -57,6 +57,8 @@ pub struct Config {
     pub mid_address: String,
     /// Makes edges take MQTT, too: [`Cluster::mqtt`](super::Cluster::mqtt). Default: no.
     pub mqtt: bool,
+    /// Makes edges answer oneM2M, too, under its default names. Default: no.
+    pub onem2m: bool,
     /// Folder with `edge.pem`, `edge.key`, `ca.pem` and `crl.pem`: edges also listen for devices with certificates, and
     /// for applications with certificates over HTTPS. Default: they do not. Needs `keys`.
     pub devices: Option<PathBuf>,
@@ -110,6 +112,7 @@ impl Default for Config {
             trusted_gateway: None,
             mid_address: "127.0.0.1".to_owned(),
             mqtt: false,
+            onem2m: false,
             devices: None,
             handover: None,
             mutual: None,

@@ -111,6 +111,9 @@ impl Cluster {
         let edges = (0..config.edges)
             .map(|i| {
                 let mut text = edge_config(&config, &http[i], &edge_admin[i], founders, &mids[i]);
+                if config.onem2m {
+                    text.push_str("\n[onem2m]\nenabled = true\n");
+                }
                 if config.mqtt {
                     text.push_str(&format!("\n[mqtt]\nlisten = {:?}\n", mqtt[i]));
                 }

@@ -17,6 +17,7 @@
 //! - `idle`: the cost of many shards without requests (`idle`);
 //! - `overload`: ten times the load that the cluster can handle (`overload`);
 //! - `attack`: honest clients before and during attacks on the edge (`attack`);
+//! - `onem2m`: creates by oneM2M beside those by ETSI M2M (`onem2m`);
 //! - `failover`: the time without successful writes after the leader was killed, beside etcd (`failover`);
 //! - `members`: the effect on clients while nodes join, leave and restart (`members`);
 //! - `tracing`: the cost of traces (`tracing`).
@@ -41,6 +42,7 @@ use crate::load::failover;
 use crate::load::idle;
 use crate::load::members;
 use crate::load::observe::ObservedProcesses;
+use crate::load::onem2m;
 use crate::load::overload;
 use crate::load::rates;
 use crate::load::tracing;
@@ -71,6 +73,8 @@ pub enum Table {
     Overload,
     /// The time without writes after `--kills` kills of the leader, compared with etcd; only on request.
     Failover,
+    /// Creates by oneM2M and by ETSI M2M in turn; only on request.
+    Onem2m,
     /// Creates while no request, one percent of the requests, or all are traced; only on request.
     Tracing,
     /// A cluster that grows from three nodes to five, shrinks again, and is restarted node by node; only on request.
@@ -196,6 +200,9 @@ pub async fn run(options: Options) -> Result<(), String> {
     }
     if options.wants(Table::Failover) {
         failover::run(&folder, options.kills, !options.no_etcd).await?;
+    }
+    if options.wants(Table::Onem2m) {
+        onem2m::run(&folder, options.duration()).await?;
     }
     if options.wants(Table::Tracing) {
         tracing::run(&folder, options.duration()).await?;

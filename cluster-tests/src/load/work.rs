@@ -53,6 +53,23 @@ impl Container {
             latest: latest.into_bytes(),
         }
     }
+
+    /// Returns the same container of an application, whose instances are created by oneM2M, at its address by names.
+    #[must_use]
+    pub fn by_onem2m(&self, host: &str) -> Container {
+        let names = self.path.trim_start_matches("/m2m/applications/").replace("/containers/", "/");
+        let application = names.split('/').next().unwrap_or_default();
+        let placeholder = "~".repeat(self.create.gap.len());
+        let json = format!(r#"{{"m2m:cin":{{"con":"{placeholder}"}}}}"#);
+        let request = format!(
+            "POST /cse-in/{names} HTTP/1.1\r\nhost: {host}\r\nx-m2m-origin: Cetsi-{application}\r\nx-m2m-ri: 1\r\nx-m2m-rvi: 3\r\n\
+             content-type: application/json;ty=4\r\ncontent-length: {}\r\n\r\n{json}",
+            json.len()
+        );
+        let start = request.find(&placeholder).expect("the placeholder was just written");
+        let create = Template { gap: start..start + placeholder.len(), bytes: request.into_bytes() };
+        Container { create, ..self.clone() }
+    }
 }
 
 /// Creates `count` containers, each in its own application (so that they are spread over the shards), and puts one

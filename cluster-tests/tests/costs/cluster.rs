@@ -11,7 +11,9 @@ use cluster_tests::body;
 use cluster_tests::cluster::free_ports;
 use cluster_tests::device::Device;
 use cluster_tests::http;
+use cluster_tests::onem2m::Application;
 use futures_util::future::LocalBoxFuture;
+use serde_json::json;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
@@ -21,6 +23,7 @@ const COUNT: u64 = 200;
 
 /// A fortieth above the present number, because on a busy machine fewer messages travel together.
 const CREATE_MAX: u64 = 600;
+const ONEM2M_CREATE_MAX: u64 = CREATE_MAX + CREATE_MAX / 10;
 
 #[derive(Parser)]
 struct Program {
@@ -59,6 +62,31 @@ impl Cluster {
         client.join().expect("the client succeeds").expect("the cluster serves until the end");
         counted.count_total
     }
+
+    /// Returns the allocations for one request, which the application `a` sends in either standard.
+    fn allocations_of_one(
+        &mut self,
+        edge: &str,
+        request: impl AsyncFn(&mut Device, &mut Application) + Clone + Send + 'static,
+    ) -> u64 {
+        let mut round = || {
+            let (edge, request) = (edge.to_owned(), request.clone());
+            let start = Instant::now();
+            let requesting = self.allocations(move || {
+                client(&edge, async |device| {
+                    let mut application = Application::new(&edge, "Cetsi-a");
+                    for _ in 0..COUNT {
+                        request(device, &mut application).await;
+                    }
+                });
+            });
+            let took = start.elapsed();
+            requesting.saturating_sub(self.allocations(move || thread::sleep(took))) / COUNT
+        };
+        // The first round fills the caches. The others differ only by what the machine does beside them.
+        round();
+        (0..3).map(|_| round()).min().expect("three rounds")
+    }
 }
 
 async fn create(device: &mut Device, path: &str, xml: &str) -> Result<u16, http::Error> {
@@ -92,25 +120,16 @@ fn a_create_in_a_cluster_allocates_no_more_than_before() {
             );
         });
     });
-    let mut round = || {
-        let edge = edge.clone();
-        let start = Instant::now();
-        let creating = cluster.allocations(move || {
-            client(&edge, async |device| {
-                let instance = body::content_instance(None, &"x".repeat(256));
-                for _ in 0..COUNT {
-                    let path = "/m2m/applications/a/containers/c/contentInstances";
-                    assert_eq!(create(device, path, &instance).await.expect("an answer"), 201);
-                }
-            });
-        });
-        let took = start.elapsed();
-        let idle = cluster.allocations(move || thread::sleep(took));
-        creating.saturating_sub(idle) / COUNT
-    };
-    // The first round fills the caches. The others differ only by what the machine does beside them.
-    round();
-    let each = (0..3).map(|_| round()).min().expect("three rounds");
-    println!("cluster: {each} allocations");
+    let instance = body::content_instance(None, &"x".repeat(256));
+    let each = cluster.allocations_of_one(&edge, async move |device, _| {
+        let path = "/m2m/applications/a/containers/c/contentInstances";
+        assert_eq!(create(device, path, &instance).await.expect("an answer"), 201);
+    });
+    let instance = json!({ "m2m:cin": { "con": "x".repeat(256) } });
+    let by_onem2m = cluster.allocations_of_one(&edge, async move |_, application| {
+        application.create("cse-in/a/c", 4, &instance).await.expect("an answer").expect(2001);
+    });
+    println!("cluster: {each} allocations, {by_onem2m} by oneM2M");
     assert!(each <= CREATE_MAX, "{each} allocations, {CREATE_MAX} before");
+    assert!(by_onem2m <= ONEM2M_CREATE_MAX, "{by_onem2m} allocations by oneM2M, {ONEM2M_CREATE_MAX} before");
 }

@@ -40,6 +40,7 @@ mod notified_members;
 mod notify_across_kill;
 mod observers;
 mod one_machine;
+mod onem2m;
 mod open_files;
 mod pause_leader;
 mod power_cut;

@@ -8,14 +8,15 @@
 //! PROGRAMS=<folder> BANYAN_GOLDEN=release cargo test -p cluster-tests --test it released_data
 //! ```
 
+mod onem2m;
+
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use banyan_codec::onem2m::{CseNames, resource_id};
 use banyan_model::{
-    Path as ResourcePath, ResourceType, Timestamp,
+    ResourceType, Timestamp,
     tables::{Category, TYPES},
 };
 use cluster_tests::binaries::{self, Binaries};
@@ -50,12 +51,17 @@ struct Scl {
 
 impl Scl {
     async fn start(programs: &Binaries, folder: &Path) -> Scl {
+        Scl::start_with(programs, folder, ["", ""]).await
+    }
+
+    /// `sections`: further settings of the node and of the edge.
+    async fn start_with(programs: &Binaries, folder: &Path, [of_node, of_edge]: [&str; 2]) -> Scl {
         let data = folder.join("data").display().to_string();
         let settings = [
             format!(
-                "data = {data:?}\nlisten = {NODE:?}\nfounders = [{NODE:?}]\nreplication_factor = 1\nshards = 2\nplaintext = true\n"
+                "data = {data:?}\nlisten = {NODE:?}\nfounders = [{NODE:?}]\nreplication_factor = 1\nshards = 2\nplaintext = true\n{of_node}"
             ),
-            format!("listen = {EDGE:?}\nnodes = [{NODE:?}]\nopen = true\nplaintext = true\n"),
+            format!("listen = {EDGE:?}\nnodes = [{NODE:?}]\nopen = true\nplaintext = true\n{of_edge}"),
         ];
         let started = [("node", &programs.node), ("edge", &programs.edge)].into_iter().zip(settings);
         let [node, edge] = started
@@ -163,7 +169,6 @@ async fn check(shown: &Path) {
         let is_there = text.contains(&format!("<m2m:{name}")) || text.contains(&kind);
         assert!(is_there || of.resource_type == ResourceType::Discovery, "no {name} in {}", shown.display());
     }
-    check_as_onem2m(&text).await;
     // The cluster also accepts new data.
     let mut paths = text.lines().filter_map(|line| line.split(' ').next());
     let instances = paths.rfind(|path| path.ends_with("/contentInstances")).expect("a container");
@@ -171,140 +176,10 @@ async fn check(shown: &Path) {
     expect("an instance", 201, reply);
     assert!(scl.shown(&format!("{instances}/latest")).await.contains("later"));
     scl.stop();
-}
-
-/// Reads the same resources by oneM2M: each has its id, and the ids that it names lead somewhere.
-async fn check_as_onem2m(text: &str) {
-    let any = "127.0.0.1:0".parse().expect("an address");
-    let names = CseNames { name: "cse-in".to_owned(), id: "id-in".to_owned() };
-    let config = banyan_edge::Config {
-        listen: Some(any),
-        nodes: vec![NODE.to_owned()],
-        plaintext: true,
-        open: true,
-        onem2m: Some(names),
-        ..banyan_edge::Config::default()
-    };
-    let edge = banyan_edge::Edge::bind(config).await.expect("a free port");
-    let address = edge.addresses().http.expect("a listener").to_string();
-    let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
-    let serving = tokio::spawn(edge.serve(async move { _ = stopped.await }));
-
-    let mut shown = BTreeSet::new();
-    for line in text.lines() {
-        let (address_of_it, document) = line.split_once(' ').expect("a path and a document");
-        let path = ResourcePath::parse(address_of_it.trim_start_matches("/m2m/")).expect("a path");
-        if address_of_it == "/m2m" {
-            continue;
-        }
-        let id = resource_id(&path);
-        let (status, content) = read_as_onem2m(&address, &id).await;
-        let name = document.split("<m2m:").nth(1).expect("an element").split([' ', '>', '/']).next();
-        let expected = match name.expect("a name") {
-            "accessRight" => "m2m:acp",
-            "application" => "m2m:ae",
-            "container" | "locationContainer" => "m2m:cnt",
-            "contentInstance" => "m2m:cin",
-            "group" => "m2m:grp",
-            "subscription" => "m2m:sub",
-            // Collections are invisible, and no other type is shown yet.
-            other => {
-                let is_collection =
-                    TYPES.iter().any(|of| of.name == other && of.category == Category::Collection);
-                let code = if is_collection { 404 } else { 501 };
-                assert_eq!(status, code, "{address_of_it}: {content}");
-                continue;
-            }
-        };
-        let resource = &content[expected];
-        assert_eq!((status, resource["ri"].as_str()), (200, Some(id.as_str())), "{address_of_it}: {content}");
-        let links = [&resource["pi"]].into_iter().chain(resource["acpi"].as_array().into_iter().flatten());
-        for link in links {
-            let link = link.as_str().expect("an id");
-            let (status, content) = read_as_onem2m(&address, link).await;
-            assert!(matches!(status, 200 | 501), "{link} of {id}: {content}");
-        }
-        shown.insert(expected);
-    }
-    assert_eq!(shown.len(), 6, "{shown:?}");
-    let (status, content) = read_as_onem2m(&address, "cse-in?fu=1").await;
-    let found = content["m2m:uril"].as_array().expect("a list");
-    assert!(status == 200 && found.len() >= shown.len(), "{content}");
-    for place in found {
-        let (status, content) = read_as_onem2m(&address, place.as_str().expect("an address")).await;
-        assert_eq!(status, 200, "{place}: {content}");
-    }
-    let (_, content) = read_as_onem2m(&address, "cse-in?fu=1&drt=2").await;
-    let ids: BTreeSet<&str> =
-        content["m2m:uril"].as_array().into_iter().flatten().filter_map(serde_json::Value::as_str).collect();
-    let (status, content) = read_as_onem2m(&address, "cse-in?rcn=8").await;
-    let mut nested = BTreeSet::new();
-    collect_ids(&content["m2m:cb"], &mut nested);
-    assert_eq!((status, nested), (200, ids), "each resource is in the one above it: {content}");
-    let (_, content) = read_as_onem2m(&address, "cse-in?rcn=5").await;
-    assert_eq!(content["m2m:cb"]["ch"].as_array().map(Vec::len), Some(found.len()), "{content}");
-    for (above, number, resource) in [
-        ("cse-in", 3, r#"{"m2m:cnt":{"rn":"new","mni":"5"}}"#),
-        ("cse-in/new", 3, r#"{"m2m:cnt":{"rn":"inner"}}"#),
-        ("cse-in/new/inner", 4, r#"{"m2m:cin":{"con":"21.5"}}"#),
-    ] {
-        let (status, content) = ask_by_onem2m(&address, "POST", above, number, resource).await;
-        assert_eq!(status, 201, "{above}: {content}");
-    }
-    let (_, content) = read_as_onem2m(&address, "cse-in/new/inner/la").await;
-    assert_eq!(content["m2m:cin"]["con"], "21.5", "{content}");
-    // Each of these clients has an attribute of its own, and none undoes the changes of another.
-    let change = async |attribute: &str| {
-        for value in 1..=5 {
-            let body = format!("{{\"m2m:cnt\":{{\"{attribute}\":{value}}}}}");
-            let (status, content) = ask_by_onem2m(&address, "PUT", "cse-in/new", 3, &body).await;
-            assert_eq!((status, content["m2m:cnt"][attribute].as_i64()), (200, Some(value)), "{content}");
-        }
-    };
-    tokio::join!(change("mni"), change("mbs"), change("mia"));
-    let (_, content) = read_as_onem2m(&address, "cse-in/new").await;
-    for attribute in ["mni", "mbs", "mia"] {
-        assert_eq!(content["m2m:cnt"][attribute], 5, "{content}");
-    }
-    let (status, _) = ask_by_onem2m(&address, "DELETE", "cse-in/new", 3, "").await;
-    let (gone, _) = read_as_onem2m(&address, "cse-in/new/inner").await;
-    assert_eq!((status, gone), (200, 404));
-    stop.send(()).expect("it serves");
-    serving.await.expect("no panic").expect("sound settings");
-}
-
-/// Collects the ids of all resources below one.
-fn collect_ids<'a>(shown: &'a serde_json::Value, ids: &mut BTreeSet<&'a str>) {
-    let members = shown.as_object().into_iter().flatten().filter(|(name, _)| name.starts_with("m2m:"));
-    for child in members.flat_map(|(_, children)| children.as_array().into_iter().flatten()) {
-        ids.extend(child["ri"].as_str());
-        collect_ids(child, ids);
-    }
-}
-
-async fn read_as_onem2m(address: &str, id: &str) -> (u16, serde_json::Value) {
-    ask_by_onem2m(address, "GET", id, 0, "").await
-}
-
-async fn ask_by_onem2m(
-    address: &str,
-    method: &str,
-    id: &str,
-    number: u32,
-    resource: &str,
-) -> (u16, serde_json::Value) {
-    let mut stream = tokio::net::TcpStream::connect(address).await.expect("a listener");
-    let length = resource.len();
-    let headers = format!(
-        "Host: h\r\nX-M2M-Origin: CAdmin\r\nContent-Type: application/json;ty={number}\r\nContent-Length: {length}"
-    );
-    let request = format!("{method} /{id} HTTP/1.1\r\n{headers}\r\nConnection: close\r\n\r\n{resource}");
-    stream.write_all(request.as_bytes()).await.expect("a reader");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.expect("an answer");
-    let (head, body) = answer.split_once("\r\n\r\n").expect("a head");
-    let status = head.split(' ').nth(1).expect("a status").parse().expect("a number");
-    (status, serde_json::from_str(body).unwrap_or_default())
+    let upgraded = ["[placement]\nfeatures_after_ms = 1\n", "[onem2m]\nenabled = true\n"];
+    let scl = Scl::start_with(binaries::build(), folder.path(), upgraded).await;
+    onem2m::check(&text).await;
+    scl.stop();
 }
 
 #[test]

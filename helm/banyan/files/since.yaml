@@ -35,5 +35,9 @@ edge:
   mqtt.subscriptions_max: 0.3.0
   mqtt.topics.from: 0.3.0
   mqtt.topics.to: 0.3.0
+  onem2m.enabled: 0.3.0
+  onem2m.id: 0.3.0
+  onem2m.name: 0.3.0
+  onem2m.without_rights: 0.3.0
   plain_forms: 0.3.0
   text_content: 0.2.0

@@ -12,7 +12,8 @@ fn main() {
     types(&mut code);
     structs(&mut code);
     enums(&mut code);
-    fs::write(out, code).expect("OUT_DIR is writable");
+    fs::write(&out, code).expect("OUT_DIR is writable");
+    fs::write(out.with_file_name("onem2m.rs"), onem2m_types()).expect("OUT_DIR is writable");
 }
 
 fn rows(file: &str) -> Vec<Row> {
@@ -95,6 +96,41 @@ fn types(code: &mut String) {
         code.push_str("] },\n");
     }
     code.push_str("];\n\n");
+}
+
+fn onem2m_types() -> String {
+    let attributes = rows("onem2m_attributes");
+    let mut code = "/// Every type of oneM2M that is shown.\npub static TYPES: &[Type] = &[\n".to_owned();
+    for t in rows("onem2m_types") {
+        let some = |value: String, of: &str| {
+            if t[of].is_empty() { "None".to_owned() } else { format!("Some({value})") }
+        };
+        writeln!(
+            code,
+            "Type {{ name: {:?}, long_name: {:?}, number: {}, definition: {}, stored: {}, parents: &[{}], attributes: &[",
+            t["type"],
+            t["long"],
+            t["number"],
+            some(t["mgd"].clone(), "mgd"),
+            some(format!("ResourceType::{}", camel(&t["stored"])), "stored"),
+            t["parents"].replace(';', ", "),
+        )
+        .expect("a string takes all");
+        for a in attributes.iter().filter(|a| a["type"] == t["type"]) {
+            writeln!(
+                code,
+                "    Attribute {{ name: {:?}, shape: Shape::{}, create: Mode::{}, update: Mode::{}, stored: {:?} }},",
+                a["name"],
+                camel(&a["shape"]),
+                mode(&a["create"]),
+                mode(&a["update"]),
+                a["stored"],
+            )
+            .expect("a string takes all");
+        }
+        code.push_str("] },\n");
+    }
+    code + "];\n"
 }
 
 fn structs(code: &mut String) {

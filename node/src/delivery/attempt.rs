@@ -4,14 +4,15 @@ use super::{
     announcement,
     counters::Fate,
     courier::CourierContext,
-    deferred, dependent, ending,
+    deferred, dependent, ending, events,
     failures::Subscriber,
-    local_contact, members,
+    local_contact, members, roots,
     source::{Source, SourceError},
     tries::Tries,
 };
 use banyan_model::{
     Body, Operation, Path, StatusCode,
+    onem2m::event,
     outbox::{self, Message, Notification, OutboxEntry, next_notify},
 };
 use banyan_proto::{
@@ -27,11 +28,6 @@ const ENTRIES_MAX: usize = outbox::HELD_MAX;
 const EDGE_SLACK: Duration = Duration::from_secs(5);
 /// Interval of checks on an aggregation that is still collecting.
 const COLLECTING_LOOK: Duration = Duration::from_millis(500);
-/// Pause of a shard after it has told sclBase's shard of new applications and the like, for each shard of the cluster: that one
-/// gets 100 such messages a second, however many applications are created.
-const CHANGE_PAUSE: Duration = Duration::from_millis(10);
-/// Notifies list what was created in the minute before the last change.
-const CHANGE_PAUSE_MAX: Duration = Duration::from_secs(30);
 /// Minimum number of tries by the current leader before an entry is given up.
 pub(super) const TRIES_MIN: u32 = 3;
 
@@ -107,10 +103,18 @@ async fn deliver<S: Source>(
     queue: &Path,
     tries: Tries,
 ) -> Result<QueueAction, SourceError> {
+    if event::is_queue(queue) {
+        return events::deliver(source, context, queue, tries).await;
+    }
     let entries = source.entries(queue, ENTRIES_MAX)?;
     match entries.first().map(|head| &head.message) {
         None => Ok(QueueAction::Rest),
-        Some(Message::CollectionChanged { .. }) => pass_on(source, context, queue, &entries).await,
+        Some(Message::CollectionChanged { .. } | Message::MemberChanged { .. }) => {
+            roots::pass_on(source, context, queue, &entries).await
+        }
+        Some(Message::Event(_)) => {
+            Err(SourceError::Failed("an event is in another queue than its own".to_owned()))
+        }
         Some(Message::Announce) => match entries.first() {
             Some(entry) => announcement::announce(source, context, queue, entry, tries).await,
             None => Ok(QueueAction::Rest),
@@ -129,28 +133,6 @@ async fn deliver<S: Source>(
         },
         Some(Message::Notify { .. }) => notify(source, context, queue, &entries, tries).await,
     }
-}
-
-/// Tells sclBase's subtree that children were created or deleted: all that wait by one message.
-async fn pass_on<S: Source>(
-    source: &S,
-    context: &CourierContext,
-    queue: &Path,
-    entries: &[OutboxEntry],
-) -> Result<QueueAction, SourceError> {
-    let changes = entries.iter().filter_map(|entry| match &entry.message {
-        Message::CollectionChanged { collection } => Some((*collection, entry)),
-        _ => None,
-    });
-    let Some((collection, &OutboxEntry { sequence, at, .. })) = changes.last() else {
-        return Ok(QueueAction::Rest);
-    };
-    let shard = source.shard();
-    source.operate_at_base(Operation::CollectionChanged { collection, shard, sequence, at }).await?;
-    context.counters.count(Fate::PassedOn);
-    source.operate(Operation::Acknowledge { queue: queue.clone(), up_to: sequence }).await?;
-    let pause = CHANGE_PAUSE.saturating_mul(u32::try_from(source.shards()).unwrap_or(u32::MAX));
-    Ok(QueueAction::Again(pause.min(CHANGE_PAUSE_MAX)))
 }
 
 async fn notify<S: Source>(
@@ -292,30 +274,35 @@ async fn ask_contact<S: Source>(
             None => delivery_job::What::Bare(true),
         },
     };
-    let timeout = context.config.timeout;
     let job = DeliveryJob {
         contact: notify.contact,
         media: convert::media_to_wire(notify.media),
         subscription: source.scl().address(queue),
         status: convert::number(notify.status),
-        timeout_ms: u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX),
         what: Some(what),
         traceparent: trace.map(|trace| trace.to_string()).unwrap_or_default(),
         creator: notify.creator.unwrap_or_default(),
         ..DeliveryJob::default()
     };
-    let verdict = match context.edges.deliver(&job, timeout + EDGE_SLACK).await {
-        Some(result) => judge(result),
-        None => unanswered(),
-    };
+    let verdict = hand_to_edge(context, job).await;
     if let (Some(step), Verdict::Gone(why) | Verdict::Failed(Failure { why, .. })) = (&mut step, &verdict) {
         step.fail(why.clone());
     }
     verdict
 }
 
+/// Has an edge do a job within the time limit of the settings.
+pub(super) async fn hand_to_edge(context: &CourierContext, job: DeliveryJob) -> Verdict {
+    let timeout = context.config.timeout;
+    let job = DeliveryJob { timeout_ms: u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX), ..job };
+    match context.edges.deliver(&job, timeout + EDGE_SLACK).await {
+        Some(result) => judge(result),
+        None => unanswered(),
+    }
+}
+
 /// The verdict without an answer.
-pub(super) fn unanswered() -> Verdict {
+fn unanswered() -> Verdict {
     Verdict::Failed(Failure { why: "no edge answered".to_owned(), retry_after: None, is_refusal: false })
 }
 

@@ -11,7 +11,7 @@
 //! never accepts it, it is not sent any more, but is still kept for clients that repeat the request.
 
 use super::{
-    attempt::{Failure, QueueAction, TRIES_MIN, Verdict, judge, unanswered},
+    attempt::{Failure, QueueAction, TRIES_MIN, Verdict, hand_to_edge},
     counters::Fate,
     courier::CourierContext,
     forward::{StoredRequest, forward},
@@ -30,13 +30,11 @@ use banyan_model::{
 };
 use banyan_proto::{
     convert,
-    v1::{DeliveryJob, delivery_job},
+    v1::{self, DeliveryJob, EdgeAbility, delivery_job},
 };
 use bytes::Bytes;
 use std::time::{Duration, Instant};
 
-/// Extra time for the edge, beyond the contact's time limit.
-const EDGE_SLACK: Duration = Duration::from_secs(5);
 /// A response must fit into one message to an edge, which takes 4 MiB.
 const ANSWER_OCTETS_MAX: u64 = 3 << 20;
 
@@ -187,26 +185,30 @@ async fn ask_contact<S: Source>(
     place: &Path,
     deferred: DeferredRequest,
 ) -> Verdict {
-    let DeferredRequest { entity, contact: Some(contact), media, answer: Some(answer), .. } = deferred else {
+    let DeferredRequest { entity, contact: Some(contact), media, answer: Some(answer), note, .. } = deferred
+    else {
         return Verdict::Hopeless("there is no contact or no answer");
     };
+    if !note.is_empty() {
+        let what = Some(delivery_job::What::Result(v1::OneM2mResult { note, answer }));
+        return hand_to_edge(
+            context,
+            DeliveryJob { what, needs: EdgeAbility::Onem2m.into(), ..DeliveryJob::default() },
+        )
+        .await;
+    }
     let is_local = contact.starts_with('/') || source.scl().local_path(&contact).is_some();
     if is_local {
         return ask_inside(source, context, &contact, Entity(entity), media, answer).await;
     }
-    let timeout = context.config.timeout;
     let job = DeliveryJob {
         contact,
         media: convert::media_to_wire(media),
-        timeout_ms: u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX),
         correlation: deferred::correlation_id(place).to_owned(),
         what: Some(delivery_job::What::Answer(answer)),
         ..DeliveryJob::default()
     };
-    match context.edges.deliver(&job, timeout + EDGE_SLACK).await {
-        Some(result) => judge(result),
-        None => unanswered(),
-    }
+    hand_to_edge(context, job).await
 }
 
 /// Sends it in the name of the request's requestingEntity: the SCL itself may write everywhere, and would lend that

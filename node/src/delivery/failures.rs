@@ -34,8 +34,13 @@ pub(super) struct Subscriber {
 impl Subscriber {
     /// Returns the receiver of a notify; `None` if its entity is unknown.
     pub(super) fn of(notify: &Notify) -> Option<Subscriber> {
-        let server = Uri::parse(&notify.contact).map_or(notify.contact.as_str(), |contact| contact.origin);
-        Some(Subscriber { entity: notify.creator.clone()?, server: server.to_owned() })
+        Some(Subscriber::new(notify.creator.as_ref()?, &notify.contact))
+    }
+
+    /// Returns an entity with the server of one of its contacts.
+    pub(super) fn new(entity: &str, contact: &str) -> Subscriber {
+        let server = Uri::parse(contact).map_or(contact, |contact| contact.origin);
+        Subscriber { entity: entity.to_owned(), server: server.to_owned() }
     }
 }
 

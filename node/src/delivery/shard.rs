@@ -9,8 +9,8 @@ use crate::{
 use banyan_client::Client;
 use banyan_model::{
     Operation, Path, Representation, RequestId, RequestPrimitive, ResourceType, ResponsePrimitive, Scl,
-    StatusCode, SubtreeRoot, Timestamp, announce::AnnouncementPlan, deferred::DeferredRequest,
-    dependent::Dependent, outbox::OutboxEntry, placement::ShardId, saf::ForwardingTerms,
+    StatusCode, Timestamp, announce::AnnouncementPlan, deferred::DeferredRequest, dependent::Dependent,
+    outbox::OutboxEntry, placement::ShardId, saf::ForwardingTerms,
 };
 use banyan_program::error_chain::with_causes;
 use std::time::Duration;
@@ -192,10 +192,9 @@ impl Source for ShardSource {
         done(&response)
     }
 
-    async fn operate_at_base(&self, operation: Operation) -> Result<(), SourceError> {
+    async fn operate_at(&self, path: &Path, operation: Operation) -> Result<(), SourceError> {
         let deadline = Instant::now() + MESSAGE_TIMEOUT;
-        let response =
-            self.client.operate(&SubtreeRoot::SclBase, &operation, deadline).await.map_err(failed)?;
+        let response = self.client.operate(&path.subtree(), &operation, deadline).await.map_err(failed)?;
         done(&response)
     }
 }

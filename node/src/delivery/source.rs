@@ -132,8 +132,12 @@ pub(super) trait Source: Send + Sync + 'static {
     /// Applies an operation in this shard.
     fn operate(&self, operation: Operation) -> impl Future<Output = Result<(), SourceError>> + Send;
 
-    /// Applies an operation in sclBase's subtree, in whichever shard that is.
-    fn operate_at_base(&self, operation: Operation) -> impl Future<Output = Result<(), SourceError>> + Send;
+    /// Applies an operation in the subtree of a path, in whichever shard that is.
+    fn operate_at(
+        &self,
+        path: &Path,
+        operation: Operation,
+    ) -> impl Future<Output = Result<(), SourceError>> + Send;
 }
 
 /// Timing of a subscription's notifies; empty for a subscription that is gone.

@@ -328,7 +328,7 @@ impl Source for List {
         Ok(())
     }
 
-    async fn operate_at_base(&self, operation: Operation) -> Result<(), SourceError> {
+    async fn operate_at(&self, _: &Path, operation: Operation) -> Result<(), SourceError> {
         let Operation::CollectionChanged { collection, shard, sequence, .. } = operation else {
             panic!("not for sclBase: {operation:?}");
         };
@@ -729,6 +729,7 @@ fn instances(first: u64, last: u64) -> BTreeMap<Path, Vec<OutboxEntry>> {
     let entry = |sequence| {
         let content = Content { content_type: None, bytes: "1".into(), form: ContentForm::Text };
         let instance = Instance {
+            extras: Vec::new(),
             id: instance_id(sequence),
             sequence,
             creation_time: Timestamp(0),
@@ -855,6 +856,7 @@ fn accepted(place: &Path, known: &DeferredRequest) -> OutboxEntry {
 fn later(contact: Option<&str>, outcomes: &[StatusCode]) -> Scene {
     let entity = Entity("/m2m/applications/na".to_owned());
     let deferred = DeferredRequest {
+        note: bytes::Bytes::new(),
         entity: entity.0.clone(),
         at: Timestamp(0),
         number: 7,

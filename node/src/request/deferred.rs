@@ -4,11 +4,12 @@
 //! about it. A repeated request is answered from that state without a log entry. A new request becomes an entry, and is
 //! answered as accepted once that is committed. Its target is neither read nor authorised before it is carried out.
 
-use super::{Desk, Kind, RoutedRequest, parameter_changes::may_change_device, response_of};
+use super::{Desk, Kind, RoutedRequest, busy, parameter_changes::may_change_device, response_of};
 use crate::clock;
 use banyan_model::{
     Body, Operation, Refusal, RequestId, RequestPrimitive, ResponsePrimitive, StatusCode, Timestamp, Value,
-    deferred::{self, Deferral},
+    deferred::{self, Deferral, DeferredRequest},
+    onem2m_request::Purpose,
     primitive::Correlation,
     saf::{self, REMEMBERED_MS, Trpdt},
 };
@@ -29,6 +30,16 @@ impl Desk {
         }
         let entity = request.requesting_entity.clone();
         let place = deferred::place(&entity, &correlation.id);
+        if request.onem2m.is_some() && !shard.group().uses(Feature::OneM2m) {
+            return answer(busy(self.inner.config.retry_after, "the shard is starting"));
+        }
+        if request.purpose() == Some(Purpose::Result) {
+            return answer(match shard.deferred(&place) {
+                Ok(known) => response_of(&state(known.filter(|known| known.entity == entity.0))),
+                Err(error) => responsible.encode(Err(error)),
+            });
+        }
+        let note = request.onem2m.as_mut().map(|onem2m| std::mem::take(&mut onem2m.note)).unwrap_or_default();
         let digest = deferred::digest(&request);
         match shard.deferred(&place) {
             Ok(Some(known)) => {
@@ -53,6 +64,7 @@ impl Desk {
             lifetime_ms,
             keep_until,
             storing: None,
+            note,
             limits: self.inner.config.async_limits,
             request: convert::request_to_bytes(&request),
         };
@@ -120,6 +132,22 @@ impl Desk {
             }
             None => Ok(answer),
         }
+    }
+}
+
+/// Returns the state of a non-blocking request of oneM2M: its note as `info`, its time, and its encoded answer if it has one.
+fn state(request: Option<DeferredRequest>) -> ResponsePrimitive {
+    let Some(request) = request.filter(|request| !request.note.is_empty()) else {
+        return Refusal::not_found().into();
+    };
+    ResponsePrimitive {
+        info: String::from_utf8_lossy(&request.note).into_owned(),
+        last_modified: Some(request.at),
+        body: request.answer.map_or(Body::None, |bytes| Body::Raw {
+            content_type: "application/x-protobuf".to_owned(),
+            bytes,
+        }),
+        ..ResponsePrimitive::status(StatusCode::Ok)
     }
 }
 

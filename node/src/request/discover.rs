@@ -9,11 +9,16 @@ use banyan_model::{
     query::{self, Cursor, Search},
 };
 use futures_util::{StreamExt, TryStreamExt, stream};
-use std::{collections::BTreeSet, time::Instant};
+use std::{
+    collections::{BTreeSet, HashSet},
+    time::Instant,
+};
 
 /// Number of addresses requested from all shards at once, about a megabyte, and the least from one of them.
 const PAGE: usize = 8_000;
 const PAGE_MIN: usize = 16;
+/// Maximum number of matches before the first one of an answer; all of them are found again for it.
+const SKIPPED_MAX: usize = 10_000;
 
 impl Desk {
     /// Completes sclBase's own response with the matches of all shards. Memory holds a page for each shard that is
@@ -36,14 +41,8 @@ impl Desk {
         let addresses_max = size_max.min(self.inner.config.discovered_max);
         let entity = &request.requesting_entity;
         let search = &search;
-        let in_all = |shards: Vec<Extent>| {
-            // The resources of a subtree are in one shard, which may have changed since.
-            let of_prefix = (!search.prefix.holds_subtrees()).then(|| search.prefix.slot());
-            let first = of_prefix.map_or(0, |slot| shards.partition_point(|shard| shard.last < slot));
-            let count = of_prefix.map_or(usize::MAX, |_| 1);
-            let shards = shards.into_iter().skip(first).take(count).collect();
-            self.discover(entity, search, shards, addresses_max, deadline)
-        };
+        let in_all =
+            |shards| self.discover(entity, search, concerned(shards, search), addresses_max, deadline);
         match self.of_all(in_all).await {
             Ok(mut found) => {
                 let truncated = found.len() > addresses_max;
@@ -51,6 +50,42 @@ impl Desk {
                     found.pop_last();
                 }
                 query::discovered(found.into_iter().collect(), truncated)
+            }
+            Err(error) => error.response(),
+        }
+    }
+
+    /// Answers a search by the filter of oneM2M. The matches keep their order, so that a client can ask for the next ones.
+    pub(super) async fn searched(
+        &self,
+        entity: &Entity,
+        search: &Search,
+        deadline: Instant,
+    ) -> ResponsePrimitive {
+        let (skipped, wanted) =
+            search.filter.as_ref().map_or((0, None), |filter| (filter.skipped, filter.results_max));
+        if skipped > SKIPPED_MAX {
+            let why = format_args!("at most {SKIPPED_MAX}; go on by time, with cra");
+            return Refusal::attribute("ofst", why).into();
+        }
+        let wanted = wanted.unwrap_or(usize::MAX).min(self.inner.config.discovered_max);
+        let most = skipped + wanted;
+        let in_all = |shards| async move {
+            let mut parts = stream::iter(concerned(shards, search))
+                .map(|shard| self.discovered_in(shard, entity, search, most, deadline))
+                .buffered(self.asked_at_once());
+            let mut matches = Vec::new();
+            while matches.len() <= most
+                && let Some(part) = parts.try_next().await?
+            {
+                matches.extend(part);
+            }
+            Ok(matches)
+        };
+        match self.of_all(in_all).await {
+            Ok(matches) => {
+                let truncated = matches.len() > most;
+                query::discovered(matches.into_iter().skip(skipped).take(wanted).collect(), truncated)
             }
             Err(error) => error.response(),
         }
@@ -100,6 +135,7 @@ impl Desk {
         Ok(addresses)
     }
 
+    /// Returns the matches of one shard in the order in which they are found, each once.
     async fn discovered_in(
         &self,
         shard: Extent,
@@ -107,14 +143,15 @@ impl Desk {
         search: &Search,
         addresses_max: usize,
         deadline: Instant,
-    ) -> Result<BTreeSet<String>, RequestError> {
-        let mut addresses = BTreeSet::new();
+    ) -> Result<Vec<String>, RequestError> {
+        let mut addresses = Vec::new();
+        let mut known = HashSet::new();
         let mut from = None;
         loop {
             let share = (PAGE / self.asked_at_once()).max(PAGE_MIN);
             let limit = (addresses_max + 1 - addresses.len()).min(share);
             let (uris, next) = self.discover_page(shard, entity, search, from, limit, deadline).await?;
-            addresses.extend(uris);
+            addresses.extend(uris.into_iter().filter(|uri| known.insert(uri.clone())));
             from = next;
             if from.is_none() || addresses.len() > addresses_max {
                 return Ok(addresses);
@@ -147,4 +184,13 @@ impl Desk {
         let limit = u32::try_from(limit).unwrap_or(u32::MAX);
         self.inner.client.discover(shard, entity, search, from.as_ref(), limit, deadline.into()).await
     }
+}
+
+/// Returns those of all shards that a search concerns. The resources of a subtree are in one shard, which may have changed since.
+fn concerned(shards: Vec<Extent>, search: &Search) -> Vec<Extent> {
+    if search.prefix.holds_subtrees() {
+        return shards;
+    }
+    let slot = search.prefix.slot();
+    shards.into_iter().find(|shard| shard.last >= slot).into_iter().collect()
 }

@@ -119,7 +119,8 @@ impl Desk {
             NotifyMedia::Xml => Format::Xml,
             NotifyMedia::Json => Format::Json,
         };
-        let deletes = request.method == Method::Delete && suffix.is_empty();
+        let has_names = request.onem2m.as_ref().is_some_and(|onem2m| !onem2m.names.is_empty());
+        let deletes = request.method == Method::Delete && suffix.is_empty() && !has_names;
         let fan_out = FanOut {
             desk: self,
             group,
@@ -178,6 +179,10 @@ impl FanOut<'_> {
 
     async fn ask(&self, member: &str) -> ResponsePrimitive {
         let uri = self.uri(member);
+        if self.request.onem2m.is_some() && self.desk.local(&uri).is_none() {
+            return Refusal::new(StatusCode::NotImplemented, "oneM2M does not reach members at other SCLs")
+                .into();
+        }
         let exchange = async {
             // Requests that expand another group take no permit: they wait for others that need one, which could
             // deadlock.
@@ -253,6 +258,10 @@ impl FanOut<'_> {
 
     /// Returns the member's response as it would have been sent over HTTP.
     fn document(&self, answer: &ResponsePrimitive) -> Option<(String, Bytes)> {
+        if self.request.onem2m.is_some() {
+            // The edge writes it, in the words of oneM2M.
+            return Some(("application/x-protobuf".to_owned(), convert::response_to_bytes(answer)));
+        }
         if let Body::Raw { content_type, bytes } = &answer.body {
             return Some((content_type.clone(), bytes.clone()));
         }

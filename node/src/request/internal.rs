@@ -9,6 +9,7 @@ use crate::{
 use banyan_codec::status_name;
 use banyan_model::{
     Body, Operation, Path, RequestId, ResourceType, ResponsePrimitive, StatusCode, SubtreeRoot, links,
+    onem2m::claim,
     placement::{NodeId, ShardId},
     query::DeviceState,
     route::{Claim, NextHop, Route},
@@ -262,8 +263,16 @@ impl Desk {
 
     fn command(&self, command: v1::Command, id: RequestId, deadline: Instant, answer: pending::Answer) {
         let (subtree, id, operation) = match command.operation.map(Operation::try_from) {
-            Some(Ok(operation @ Operation::CollectionChanged { .. })) => {
-                (SubtreeRoot::SclBase, RequestId::default(), operation)
+            Some(Ok(
+                operation @ (Operation::CollectionChanged { .. } | Operation::MembersChanged { .. }),
+            )) => (SubtreeRoot::SclBase, RequestId::default(), operation),
+            Some(Ok(Operation::ClaimName { name, holder, token })) => (
+                claim::place(&name).subtree(),
+                RequestId::default(),
+                Operation::ClaimName { name, holder, token },
+            ),
+            Some(Ok(Operation::ReleaseName { name, token })) => {
+                (claim::place(&name).subtree(), RequestId::default(), Operation::ReleaseName { name, token })
             }
             Some(Ok(Operation::AddDependent(dependent))) => {
                 (dependent.resource.subtree(), RequestId::default(), Operation::AddDependent(dependent))
@@ -297,6 +306,13 @@ impl Desk {
                 Ok(false) => return answer(What::Refused("not all members know dependents yet".to_owned())),
                 Err(error) => return answer(responsible.encode(Err(error))),
             }
+        }
+        if matches!(
+            operation,
+            Operation::ClaimName { .. } | Operation::ReleaseName { .. } | Operation::MembersChanged { .. }
+        ) && !shard.group().uses(Feature::OneM2m)
+        {
+            return answer(busy(self.inner.config.retry_after, "the shard is starting"));
         }
         if let Operation::EnterLink { .. } = operation
             && !shard.group().uses(Feature::LinkIndex)

@@ -205,7 +205,12 @@ impl Desk {
         Ok(explained.refused != status_name(StatusCode::NotFound))
     }
 
-    async fn stored(&self, path: &Path, until: Instant) -> Result<Option<Representation>, ResponsePrimitive> {
+    /// Returns the stored attributes of a resource in any shard.
+    pub(super) async fn stored(
+        &self,
+        path: &Path,
+        until: Instant,
+    ) -> Result<Option<Representation>, ResponsePrimitive> {
         if let Some(Ok(resource)) = self.inner.shards.owner(path).map(|shard| shard.resource(path)) {
             return Ok(resource.map(|resource| resource.representation));
         }

@@ -17,7 +17,6 @@ use crate::{
     security::{Keys, KeysError},
 };
 use banyan_binding::http::{Client, ClientConfig};
-use banyan_codec::onem2m::CseNames;
 use banyan_edge::Edge;
 use banyan_model::security::M2mNodeId;
 use banyan_program::{error_chain::causes, output, signals};
@@ -92,6 +91,9 @@ pub struct Arguments {
     /// Keep the data in this folder. Default: the data is deleted at exit.
     #[arg(long, value_name = "FOLDER")]
     data: Option<PathBuf>,
+    /// Let every originator of oneM2M do everything, as scripts for servers without access control expect.
+    #[arg(long)]
+    open: bool,
     /// Run the demo against this cluster, then exit.
     #[arg(long)]
     demo: bool,
@@ -360,7 +362,7 @@ async fn serve(arguments: &Arguments, folder: &Path, stop: impl Future<Output = 
             gateway: gateway.as_ref(),
             console,
             mqtt,
-            onem2m: (&url, &cse_names()),
+            onem2m: (&url, &banyan_edge::config::OneM2m::default().names()),
             person: (PERSON, &password),
             node: addresses[0],
             data: arguments.data.as_deref(),
@@ -443,7 +445,11 @@ fn edge_config(arguments: &Arguments, nodes: &[SocketAddr], people: PathBuf) -> 
             listen: Some(arguments.mqtt.unwrap_or(MQTT)),
             ..banyan_edge::config::Mqtt::default()
         },
-        onem2m: Some(cse_names()),
+        onem2m: banyan_edge::config::OneM2m {
+            enabled: true,
+            without_rights: arguments.open,
+            ..Default::default()
+        },
         cors: banyan_edge::config::Cors { origins: PAGES.map(str::to_owned).to_vec() },
         // The operator chose this address, and open mode trusts every client anyway.
         plaintext_anywhere: true,
@@ -574,11 +580,6 @@ async fn is_ready(url: &str) -> bool {
     answer.is_ok_and(|answer| answer.status() != http::StatusCode::SERVICE_UNAVAILABLE)
 }
 
-/// The names that most tutorials of oneM2M have.
-fn cse_names() -> CseNames {
-    CseNames { name: "cse-in".to_owned(), id: "id-in".to_owned() }
-}
-
 /// Returns the address of sclBase.
 fn base(url: &str) -> String {
     format!("{url}{}", FoundingSettings::default().scl_base)
@@ -637,6 +638,7 @@ mod tests {
     #[test]
     fn throw_away_data_on_the_loopback_knows_its_own_names() {
         let arguments = |data: Option<&str>, authorities: &[&str]| Arguments {
+            open: false,
             listen: ([127, 0, 0, 1], 0).into(),
             authorities: authorities.iter().map(|name| (*name).to_owned()).collect(),
             scl_id: "nscl".to_owned(),

@@ -17,7 +17,7 @@ use banyan_model::{
     path::Slot,
     placement::{Shard, ShardId},
 };
-use banyan_proto::convert;
+use banyan_proto::{convert, release::Feature};
 use banyan_raft::{Group, Groups, ProposeError};
 use banyan_storage::{GroupId, GroupState};
 use bytes::Bytes;
@@ -146,6 +146,7 @@ impl ShardHandle {
         entity: Entity,
         operation: Operation,
     ) -> Result<ResponsePrimitive, ShardError> {
+        let operation = self.inner.with_members_named(operation);
         let command = Command { id, at: self.inner.signals.stamp(), entity, operation, hops: 0, trace: None };
         let reply = self.propose(convert::command_to_bytes(&command)).await?;
         convert::response_from_bytes(reply)
@@ -174,6 +175,15 @@ pub(super) fn outcome_of(outcome: Result<Bytes, ProposeError>) -> Result<Bytes, 
 }
 
 impl Inner {
+    /// See [`Operation::naming_members`]; older replicas get the operation as it is.
+    pub(crate) fn with_members_named(&self, operation: Operation) -> Operation {
+        if operation.stores_instances() || !self.group.uses(Feature::OneM2m) {
+            operation
+        } else {
+            operation.naming_members()
+        }
+    }
+
     /// Returns `Ok` if this replica leads and its state includes everything that was acknowledged.
     pub(super) fn may_serve(&self) -> Result<(), ShardError> {
         if self.failed.get().is_some() || self.owned_slots.now().closed_since.is_some() {

@@ -2,6 +2,7 @@
 //! state on the caller's thread.
 
 pub(super) mod authorise;
+mod onem2m;
 pub(super) mod read;
 pub(super) mod registry;
 pub(super) mod write;

@@ -3,8 +3,13 @@
 use super::{ConversionError, names, number, outbox, required, status, traced};
 use crate::v1;
 use banyan_model::{
-    Command, Entity, Execution, Operation, RequestId, Timestamp, Trace, command::QueueLimits,
-    dependent::Dependent, group::VerifiedMembers, partial::Edit, placement::ShardId, primitive::Conditions,
+    Command, Entity, Execution, Operation, RequestId, Timestamp, Trace,
+    command::{MemberChange, QueueLimits},
+    dependent::Dependent,
+    group::VerifiedMembers,
+    partial::Edit,
+    placement::ShardId,
+    primitive::Conditions,
 };
 
 impl From<&Command> for v1::Command {
@@ -170,6 +175,34 @@ impl From<&Operation> for v1::command::Operation {
             Operation::Taken { channel, sequence } => {
                 Wire::Taken(v1::Taken { channel: Some(channel.into()), sequence: *sequence })
             }
+            Operation::Patch { path, changes } => {
+                Wire::Patch(v1::Patch { path: Some(path.into()), changes: Some(changes.into()) })
+            }
+            Operation::ClaimName { name, holder, token } => Wire::ClaimName(v1::ClaimName {
+                name: name.clone(),
+                holder: Some(holder.into()),
+                token: *token,
+            }),
+            Operation::ReleaseName { name, token } => {
+                Wire::ReleaseName(v1::ReleaseName { name: name.clone(), token: *token })
+            }
+            Operation::NamingMembers(operation) => Wire::NamingMembers(Box::new(v1::Command {
+                operation: Some(operation.as_ref().into()),
+                ..v1::Command::default()
+            })),
+            Operation::MembersChanged { collection, shard, changes } => {
+                let change =
+                    |MemberChange { sequence, is_created, member }: &MemberChange| v1::MemberChange {
+                        sequence: *sequence,
+                        is_created: *is_created,
+                        member: Some(member.into()),
+                    };
+                Wire::MembersChanged(v1::MembersChanged {
+                    collection: (*collection).to_owned(),
+                    shard: shard.0,
+                    changes: changes.iter().map(change).collect(),
+                })
+            }
             Operation::Defer(deferral) => Wire::Defer(deferral.into()),
             Operation::EnterLink { link, scl } => {
                 Wire::EnterLink(v1::EnterLink { link: link.clone(), scl: scl.clone() })
@@ -304,6 +337,27 @@ impl TryFrom<v1::command::Operation> for Operation {
             },
             Wire::Taken(v1::Taken { channel, sequence }) => {
                 Operation::Taken { channel: required("channel", channel)?.into(), sequence }
+            }
+            Wire::Patch(v1::Patch { path, changes }) => Operation::Patch {
+                path: required("path", path)?.into(),
+                changes: required("changes", changes)?.try_into()?,
+            },
+            Wire::ClaimName(v1::ClaimName { name, holder, token }) => {
+                Operation::ClaimName { name, holder: required("holder", holder)?.into(), token }
+            }
+            Wire::ReleaseName(v1::ReleaseName { name, token }) => Operation::ReleaseName { name, token },
+            Wire::NamingMembers(command) => {
+                Operation::NamingMembers(Box::new(required("operation", command.operation)?.try_into()?))
+            }
+            Wire::MembersChanged(v1::MembersChanged { collection, shard, changes }) => {
+                let change = |v1::MemberChange { sequence, is_created, member }| {
+                    Ok(MemberChange { sequence, is_created, member: required("member", member)?.try_into()? })
+                };
+                Operation::MembersChanged {
+                    collection: names::root_collection(&collection)?,
+                    shard: ShardId(shard),
+                    changes: changes.into_iter().map(change).collect::<Result<_, ConversionError>>()?,
+                }
             }
             Wire::Defer(deferral) => Operation::Defer(deferral.try_into()?),
             Wire::Answered(v1::Answered { place, sequence, answer }) => {

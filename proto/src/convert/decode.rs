@@ -16,6 +16,7 @@ use banyan_model::{
     value::ContentForm,
 };
 use bytes::Bytes;
+use prost::Message;
 
 /// Usual number of attributes.
 const ATTRIBUTES: usize = 8;
@@ -92,9 +93,25 @@ pub(super) fn request(bytes: &Bytes) -> Option<RequestPrimitive> {
     };
     let reached_at = from.text(v1::RequestPrimitive::REACHED_AT)?.map(str::to_owned);
     let hops = from.nonzero(v1::RequestPrimitive::HOPS)?.try_into().ok()?;
+    let onem2m = match from.octets(v1::RequestPrimitive::ONEM2M)? {
+        Some(octets) => {
+            Some(Box::new(v1::OneM2mRequest::decode(bytes.slice_ref(octets)).ok()?.try_into().ok()?))
+        }
+        None => None,
+    };
     from.end()?;
     let usual = RequestPrimitive::new(method, target, requesting_entity);
-    Some(RequestPrimitive { body, notify_media, reference_point, via, readings, reached_at, hops, ..usual })
+    Some(RequestPrimitive {
+        body,
+        notify_media,
+        reference_point,
+        via,
+        readings,
+        reached_at,
+        hops,
+        onem2m,
+        ..usual
+    })
 }
 
 pub(super) fn response(bytes: &Bytes) -> Option<ResponsePrimitive> {
@@ -257,6 +274,8 @@ impl<'a> Decoder<'a> {
             Value::Text(text.to_owned())
         } else if let Some(at) = self.number(v1::Value::DATETIME_MS)? {
             Value::Datetime(Timestamp(signed(at)))
+        } else if let Some(truth) = self.number(v1::Value::BOOLEAN)? {
+            Value::Bool((truth < 2).then_some(truth == 1)?)
         } else if let Some(number) = self.number(v1::Value::LONG)? {
             Value::Long(signed(number))
         } else if let Some(mut list) = self.message(v1::Value::LIST)? {

@@ -29,6 +29,7 @@ impl From<&Deferral> for v1::Defer {
             forwarding: deferral.storing.as_ref().map(|storing| (&storing.forwarding).into()),
             category_entries_max: category.entries_max,
             category_octets_max: category.octets_max,
+            note: deferral.note.clone(),
         }
     }
 }
@@ -51,6 +52,7 @@ impl TryFrom<v1::Defer> for Deferral {
             lifetime_ms: deferral.lifetime_ms,
             keep_until: deferral.keep_until_ms.map(Timestamp),
             storing: storing.transpose()?,
+            note: deferral.note,
             limits: Limits {
                 entity: limits(deferral.entity_entries_max, deferral.entity_octets_max),
                 shard: limits(deferral.shard_entries_max, deferral.shard_octets_max),
@@ -74,6 +76,7 @@ impl From<&DeferredRequest> for v1::Deferred {
             expires_ms: deferred.expires.map(|at| at.0),
             keep_until_ms: deferred.keep_until.map(|at| at.0),
             forwarding: deferred.forwarding.as_ref().map(Into::into),
+            note: deferred.note.clone(),
         }
     }
 }
@@ -95,6 +98,7 @@ impl TryFrom<v1::Deferred> for DeferredRequest {
             octets: deferred.octets,
             answer: deferred.answer,
             expires: deferred.expires_ms.map(Timestamp),
+            note: deferred.note,
         })
     }
 }

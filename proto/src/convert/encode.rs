@@ -79,6 +79,9 @@ pub(super) fn request(request: &RequestPrimitive) -> Option<Bytes> {
         return None;
     }
     let mut to = Encoder::new(body_bytes(&request.body)?);
+    if let Some(onem2m) = &request.onem2m {
+        to.text(v1::RequestPrimitive::ONEM2M, &v1::OneM2mRequest::from(onem2m.as_ref()).encode_to_vec());
+    }
     to.nonzero(v1::RequestPrimitive::HOPS, request.hops.into());
     to.optional(v1::RequestPrimitive::REACHED_AT, request.reached_at.as_deref());
     if let Some(ReadingsRequest::Store { span, once, is_retained }) = request.readings {
@@ -357,6 +360,7 @@ impl Encoder {
     }
 
     fn instance(&mut self, instance: &Instance) {
+        self.fields(v1::Instance::EXTRAS, &instance.extras);
         self.nonzero(v1::Instance::IS_RETAINED, instance.is_retained.into());
         if let Some(behind) = instance.behind {
             self.number(v1::Instance::BEHIND_MS, zigzag(behind.0));

@@ -24,7 +24,7 @@ fields! {
     MeasuredSpan { FIRST_MS = 1, LAST_MS = 2 }
     RequestPrimitive {
         METHOD = 1, TARGET = 2, REQUESTING_ENTITY = 3, BODY = 4, CONDITIONS = 7, NOTIFY_MEDIA = 8,
-        REFERENCE_POINT = 9, VIA = 10, READINGS = 13, REACHED_AT = 20, HOPS = 25,
+        REFERENCE_POINT = 9, VIA = 10, READINGS = 13, REACHED_AT = 20, HOPS = 25, ONEM2M = 500,
     }
     ReadingsRequest { STORE = 1 }
     StoreReadings { SPAN = 1, ONCE = 2, IS_RETAINED = 3 }
@@ -52,7 +52,7 @@ fields! {
     Instance {
         ID = 1, SEQUENCE = 2, CREATION_TIME_MS = 3, LAST_MODIFIED_TIME_MS = 4, DELAY_TOLERANCE_MS = 5,
         SEARCH_STRINGS = 6, CONTENT_TYPES = 7, CONTENT_SIZE = 8, CONTENT = 9, SPAN = 10, BEHIND_MS = 11,
-        IS_RETAINED = 12,
+        IS_RETAINED = 12, EXTRAS = 500,
     }
     InstancesState {
         COUNT = 1, BYTES = 2, NEXT = 3, OLDEST = 4, LATEST = 5, CREATION_TIME_MS = 6,

@@ -27,6 +27,14 @@ impl From<&OutboxEntry> for v1::OutboxEntry {
             Message::CarryOut { request } => v1::outbox_entry::Message::CarryOut(request.clone()),
             Message::Answer => v1::outbox_entry::Message::Answer(true),
             Message::RightChanged => v1::outbox_entry::Message::RightChanged(true),
+            Message::Event(event) => v1::outbox_entry::Message::Event(event.into()),
+            Message::MemberChanged { collection, is_created, member } => {
+                v1::outbox_entry::Message::MemberChanged(v1::MemberChanged {
+                    collection: (*collection).to_owned(),
+                    is_created: *is_created,
+                    member: Some(member.into()),
+                })
+            }
         };
         v1::OutboxEntry {
             queue: Some((&entry.queue).into()),
@@ -57,6 +65,16 @@ impl TryFrom<v1::OutboxEntry> for OutboxEntry {
             v1::outbox_entry::Message::CarryOut(request) => Message::CarryOut { request },
             v1::outbox_entry::Message::Answer(_) => Message::Answer,
             v1::outbox_entry::Message::RightChanged(_) => Message::RightChanged,
+            v1::outbox_entry::Message::Event(event) => Message::Event(event.try_into()?),
+            v1::outbox_entry::Message::MemberChanged(v1::MemberChanged {
+                collection,
+                is_created,
+                member,
+            }) => Message::MemberChanged {
+                collection: names::root_collection(&collection)?,
+                is_created,
+                member: required("member", member)?.try_into()?,
+            },
         };
         Ok(OutboxEntry {
             queue: required("queue", entry.queue)?.into(),

@@ -1,10 +1,11 @@
 //! Requests and answers.
 
-use super::{ConversionError, deferred, names, number, outbox, required, status};
+use super::{ConversionError, deferred, names, number, onem2m, outbox, required, status};
 use crate::v1;
 use banyan_model::{
     Body, Entity, Method, Refusal, RequestPrimitive, ResourceType, ResponsePrimitive, Timestamp, Value,
     filter::FilterCriteria,
+    onem2m::filter::Filter,
     primitive::{Correlation, ListPlace, Listing, ReferencePoint},
     query::{Cursor, Search},
     value::{Element, NamedReference, Struct},
@@ -54,6 +55,7 @@ impl From<RequestPrimitive> for v1::RequestPrimitive {
             readings: request.readings.as_ref().map(Into::into),
             hops: request.hops,
             reached_at: request.reached_at,
+            onem2m: request.onem2m.as_deref().map(Into::into),
         }
     }
 }
@@ -102,6 +104,7 @@ impl TryFrom<v1::RequestPrimitive> for RequestPrimitive {
             readings: request.readings.map(TryInto::try_into).transpose()?,
             hops: request.hops,
             reached_at: request.reached_at,
+            onem2m: request.onem2m.map(TryInto::try_into).transpose()?.map(Box::new),
         })
     }
 }
@@ -250,6 +253,7 @@ pub fn discover_to_wire(entity: &Entity, search: &Search, from: Option<&Cursor>,
         prefix: Some((&search.prefix).into()),
         from: from.map(cursor_to_wire),
         limit,
+        onem2m: search.filter.as_ref().map(|filter| onem2m::filter_to_wire(filter.parameters())),
     }
 }
 
@@ -261,6 +265,11 @@ pub fn discover(question: v1::Discover) -> Result<(Entity, Search, Option<Cursor
     let search = Search {
         criteria: required("criteria", question.criteria)?.into(),
         prefix: required("prefix", question.prefix)?.into(),
+        filter: question
+            .onem2m
+            .map(|filter| Filter::new(onem2m::filter(filter)))
+            .transpose()
+            .map_err(|refusal| ConversionError::unknown("filter", refusal.info))?,
     };
     Ok((Entity(question.requesting_entity), search, question.from.map(cursor)))
 }

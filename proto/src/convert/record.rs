@@ -1,13 +1,13 @@
 //! Stored records.
 
-use super::{ConversionError, outbox, required};
+use super::{ConversionError, names, outbox, required, value};
 use crate::v1;
 use banyan_model::{
-    Timestamp,
+    ResourceType, Timestamp,
     deferred::RequestTotals,
     late_group::LateGroups,
     path::Slot,
-    record::{ChannelState, Instance, InstancesState, QueuedMessage, Record, Resource},
+    record::{ChannelState, Instance, InstancesState, NameClaim, QueuedMessage, Record, Resource},
 };
 
 impl From<&Record> for v1::Record {
@@ -33,6 +33,9 @@ impl From<&Record> for v1::Record {
             }
             Record::Queued(QueuedMessage { at, message }) => {
                 Kind::Queued(v1::QueuedMessage { at_ms: at.0, message: Some(message.into()) })
+            }
+            Record::Claim(NameClaim { holder, token, at }) => {
+                Kind::Claim(v1::NameClaim { holder: Some(holder.into()), token: *token, at_ms: at.0 })
             }
             Record::Deferred(deferred) => Kind::Deferred(deferred.into()),
             Record::Kept(RequestTotals { entries, octets, next }) => {
@@ -67,6 +70,11 @@ impl TryFrom<v1::Record> for Record {
             Kind::Queued(v1::QueuedMessage { at_ms, message }) => Record::Queued(QueuedMessage {
                 at: Timestamp(at_ms),
                 message: required("message", message)?.try_into()?,
+            }),
+            Kind::Claim(v1::NameClaim { holder, token, at_ms }) => Record::Claim(NameClaim {
+                holder: required("holder", holder)?.into(),
+                token,
+                at: Timestamp(at_ms),
             }),
             Kind::Deferred(deferred) => Record::Deferred(deferred.try_into()?),
             Kind::Kept(v1::Kept { entries, octets, next }) => {
@@ -155,6 +163,7 @@ impl From<&Instance> for v1::Instance {
             span: instance.span.map(Into::into),
             behind_ms: instance.behind.map(|at| at.0),
             is_retained: instance.is_retained,
+            extras: instance.extras.iter().cloned().map(value::field).collect(),
         }
     }
 }
@@ -163,6 +172,12 @@ impl TryFrom<v1::Instance> for Instance {
     type Error = ConversionError;
 
     fn try_from(instance: v1::Instance) -> Result<Instance, ConversionError> {
+        let extra = |field: v1::Field| {
+            Ok((
+                names::attribute(ResourceType::ContentInstance, &field.name)?,
+                required("extra", field.value)?.try_into()?,
+            ))
+        };
         Ok(Instance {
             id: instance.id,
             sequence: instance.sequence,
@@ -176,6 +191,7 @@ impl TryFrom<v1::Instance> for Instance {
             span: instance.span.map(TryInto::try_into).transpose()?,
             behind: instance.behind_ms.map(Timestamp),
             is_retained: instance.is_retained,
+            extras: instance.extras.into_iter().map(extra).collect::<Result<_, ConversionError>>()?,
         })
     }
 }

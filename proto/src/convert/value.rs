@@ -191,6 +191,6 @@ impl From<v1::Element> for Element {
     }
 }
 
-fn field((name, value): (&'static str, Value)) -> v1::Field {
+pub(super) fn field((name, value): (&'static str, Value)) -> v1::Field {
     v1::Field { name: name.to_owned(), value: Some(value.into()) }
 }

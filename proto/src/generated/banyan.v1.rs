@@ -1193,7 +1193,7 @@ pub struct Path {
 pub struct Record {
     #[prost(
         oneof = "record::Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 50, 45, 46, 47, 48"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 50, 45, 46, 47, 48, 500"
     )]
     pub kind: ::core::option::Option<record::Kind>,
 }
@@ -1229,6 +1229,8 @@ pub mod record {
         Deferred(super::Deferred),
         #[prost(message, tag = "48")]
         Kept(super::Kept),
+        #[prost(message, tag = "500")]
+        Claim(super::NameClaim),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1274,7 +1276,7 @@ pub struct InstancesState {
     #[prost(uint64, tag = "11")]
     pub late_groups: u64,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Instance {
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
@@ -1302,6 +1304,9 @@ pub struct Instance {
     /// Later subscribers of MQTT get it as long as it is the newest one.
     #[prost(bool, tag = "12")]
     pub is_retained: bool,
+    /// Attributes that only oneM2M has; only with the feature `onem2m`.
+    #[prost(message, repeated, tag = "500")]
+    pub extras: ::prost::alloc::vec::Vec<Field>,
 }
 /// When the first and the last reading of a content were measured.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1433,6 +1438,9 @@ pub struct Deferred {
     pub keep_until_ms: ::core::option::Option<i64>,
     #[prost(message, optional, tag = "86")]
     pub forwarding: ::core::option::Option<Forwarding>,
+    /// Of a non-blocking request of oneM2M: what the edge needs to show its result.
+    #[prost(bytes = "bytes", tag = "500")]
+    pub note: ::prost::bytes::Bytes,
 }
 /// Stored until another SCL answers.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1464,7 +1472,7 @@ pub struct OutboxEntry {
     /// As in Command.
     #[prost(bytes = "bytes", tag = "210")]
     pub trace: ::prost::bytes::Bytes,
-    #[prost(oneof = "outbox_entry::Message", tags = "4, 5, 50, 45, 46, 380")]
+    #[prost(oneof = "outbox_entry::Message", tags = "4, 5, 50, 45, 46, 380, 500, 501")]
     pub message: ::core::option::Option<outbox_entry::Message>,
 }
 /// Nested message and enum types in `OutboxEntry`.
@@ -1485,6 +1493,10 @@ pub mod outbox_entry {
         /// To the dependent that the queue is named after.
         #[prost(bool, tag = "380")]
         RightChanged(bool),
+        #[prost(message, tag = "500")]
+        Event(super::Event),
+        #[prost(message, tag = "501")]
+        MemberChanged(super::MemberChanged),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1585,6 +1597,53 @@ pub struct Standing {
     pub digest: u64,
     #[prost(sint64, optional, tag = "3")]
     pub expiration_ms: ::core::option::Option<i64>,
+}
+/// A name below CSEBase, and the resource that has it or is about to.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NameClaim {
+    #[prost(message, optional, tag = "1")]
+    pub holder: ::core::option::Option<Path>,
+    #[prost(fixed64, tag = "2")]
+    pub token: u64,
+    #[prost(sint64, tag = "3")]
+    pub at_ms: i64,
+}
+/// A notification of oneM2M for one target.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Event {
+    #[prost(string, tag = "1")]
+    pub target: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub subscriber: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub subscription: ::core::option::Option<Representation>,
+    /// notificationEventType, 1 to 4; 0: the subscription has ended.
+    #[prost(uint32, tag = "4")]
+    pub kind: u32,
+    #[prost(string, repeated, tag = "7")]
+    pub changed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(oneof = "event::Resource", tags = "5, 6")]
+    pub resource: ::core::option::Option<event::Resource>,
+}
+/// Nested message and enum types in `Event`.
+pub mod event {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Resource {
+        #[prost(message, tag = "5")]
+        View(super::Representation),
+        #[prost(message, tag = "6")]
+        Stored(super::Path),
+    }
+}
+/// Like `collection_changed`, with the member that was created or deleted.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MemberChanged {
+    #[prost(string, tag = "1")]
+    pub collection: ::prost::alloc::string::String,
+    #[prost(bool, tag = "2")]
+    pub is_created: bool,
+    #[prost(message, optional, tag = "3")]
+    pub member: ::core::option::Option<Representation>,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -2328,7 +2387,7 @@ pub struct Command {
     pub trace: ::prost::bytes::Bytes,
     #[prost(
         oneof = "command::Operation",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 20, 50, 30, 31, 32, 26, 45, 46, 47, 48, 25, 28, 150, 380, 400"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 20, 50, 30, 31, 32, 26, 45, 46, 47, 48, 25, 28, 150, 380, 400, 500, 501, 502, 503, 504"
     )]
     pub operation: ::core::option::Option<command::Operation>,
 }
@@ -2384,6 +2443,18 @@ pub mod command {
         AddDependent(super::AddDependent),
         #[prost(message, tag = "400")]
         EnterLink(super::EnterLink),
+        /// These five only with the feature `onem2m`.
+        #[prost(message, tag = "500")]
+        Patch(super::Patch),
+        #[prost(message, tag = "501")]
+        ClaimName(super::ClaimName),
+        #[prost(message, tag = "502")]
+        ReleaseName(super::ReleaseName),
+        /// Only its operation is set.
+        #[prost(message, tag = "503")]
+        NamingMembers(::prost::alloc::boxed::Box<super::Command>),
+        #[prost(message, tag = "504")]
+        MembersChanged(super::MembersChanged),
     }
 }
 /// One step of giving the slots from `at` on to a new group. The state says which one is next.
@@ -2628,6 +2699,8 @@ pub struct Defer {
     pub category_entries_max: u64,
     #[prost(uint64, tag = "88")]
     pub category_octets_max: u64,
+    #[prost(bytes = "bytes", tag = "500")]
+    pub note: ::prost::bytes::Bytes,
 }
 /// `answer` is an encoded ResponsePrimitive.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2731,6 +2804,47 @@ pub mod announcement_done {
         #[prost(bool, tag = "7")]
         Kept(bool),
     }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Patch {
+    #[prost(message, optional, tag = "1")]
+    pub path: ::core::option::Option<Path>,
+    #[prost(message, optional, tag = "2")]
+    pub changes: ::core::option::Option<Representation>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClaimName {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub holder: ::core::option::Option<Path>,
+    #[prost(fixed64, tag = "3")]
+    pub token: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReleaseName {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(fixed64, tag = "2")]
+    pub token: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MembersChanged {
+    #[prost(string, tag = "1")]
+    pub collection: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub shard: u64,
+    #[prost(message, repeated, tag = "3")]
+    pub changes: ::prost::alloc::vec::Vec<MemberChange>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MemberChange {
+    #[prost(uint64, tag = "1")]
+    pub sequence: u64,
+    #[prost(bool, tag = "2")]
+    pub is_created: bool,
+    #[prost(message, optional, tag = "3")]
+    pub member: ::core::option::Option<Representation>,
 }
 /// Many requests of one tick.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2887,7 +3001,7 @@ pub struct ListMembers {
     pub limit: u32,
 }
 /// Asks a shard for the resources that the criteria select and the entity may know of.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Discover {
     #[prost(string, tag = "1")]
     pub requesting_entity: ::prost::alloc::string::String,
@@ -2902,6 +3016,9 @@ pub struct Discover {
     /// Number of URIs that are wanted. The answer may hold a few more, or fewer although there are more.
     #[prost(uint32, tag = "5")]
     pub limit: u32,
+    /// Set for a search by oneM2M; it replaces the criteria.
+    #[prost(message, optional, tag = "500")]
+    pub onem2m: ::core::option::Option<OneM2mFilter>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DiscoveryCursor {
@@ -3186,6 +3303,9 @@ pub struct RequestPrimitive {
     pub rcat: ::core::option::Option<u32>,
     #[prost(message, optional, tag = "86")]
     pub trpdt: ::core::option::Option<Trpdt>,
+    /// Sent only once the cluster uses the feature `onem2m`: an older node would take it for a request of ETSI M2M.
+    #[prost(message, optional, tag = "500")]
+    pub onem2m: ::core::option::Option<OneM2mRequest>,
 }
 /// Time that a request may take on its way.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3397,6 +3517,38 @@ pub struct ResponsePrimitive {
     #[prost(message, optional, tag = "35")]
     pub next: ::core::option::Option<ListPlace>,
 }
+/// What a request of oneM2M has beyond one of ETSI M2M.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct OneM2mRequest {
+    #[prost(enumeration = "OneM2mPurpose", tag = "1")]
+    pub purpose: i32,
+    #[prost(string, optional, tag = "2")]
+    pub root_name: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "3")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "4")]
+    pub filter: ::core::option::Option<OneM2mFilter>,
+    /// The client's IP address: 4 or 16 octets, or none.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub source: ::prost::bytes::Bytes,
+    #[prost(bool, tag = "6")]
+    pub is_proved: bool,
+    #[prost(bytes = "bytes", tag = "7")]
+    pub note: ::prost::bytes::Bytes,
+}
+/// Filter criteria as the parameters of a request.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct OneM2mFilter {
+    #[prost(message, repeated, tag = "1")]
+    pub parameters: ::prost::alloc::vec::Vec<OneM2mParameter>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OneM2mParameter {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub value: ::prost::alloc::string::String,
+}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum Method {
@@ -3463,6 +3615,44 @@ impl ReferencePoint {
             "REFERENCE_POINT_MIA" => Some(Self::Mia),
             "REFERENCE_POINT_DIA" => Some(Self::Dia),
             "REFERENCE_POINT_MID" => Some(Self::Mid),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum OneM2mPurpose {
+    Operation = 0,
+    Search = 1,
+    Location = 2,
+    Name = 3,
+    Contact = 4,
+    Result = 5,
+}
+impl OneM2mPurpose {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Operation => "ONE_M2M_PURPOSE_OPERATION",
+            Self::Search => "ONE_M2M_PURPOSE_SEARCH",
+            Self::Location => "ONE_M2M_PURPOSE_LOCATION",
+            Self::Name => "ONE_M2M_PURPOSE_NAME",
+            Self::Contact => "ONE_M2M_PURPOSE_CONTACT",
+            Self::Result => "ONE_M2M_PURPOSE_RESULT",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "ONE_M2M_PURPOSE_OPERATION" => Some(Self::Operation),
+            "ONE_M2M_PURPOSE_SEARCH" => Some(Self::Search),
+            "ONE_M2M_PURPOSE_LOCATION" => Some(Self::Location),
+            "ONE_M2M_PURPOSE_NAME" => Some(Self::Name),
+            "ONE_M2M_PURPOSE_CONTACT" => Some(Self::Contact),
+            "ONE_M2M_PURPOSE_RESULT" => Some(Self::Result),
             _ => None,
         }
     }
@@ -5046,7 +5236,7 @@ pub struct DeliveryJob {
     pub needs: i32,
     #[prost(
         oneof = "delivery_job::What",
-        tags = "6, 7, 8, 10, 25, 45, 28, 26, 270, 281"
+        tags = "6, 7, 8, 10, 25, 45, 28, 26, 270, 281, 500, 501"
     )]
     pub what: ::core::option::Option<delivery_job::What>,
 }
@@ -5082,6 +5272,12 @@ pub mod delivery_job {
         /// what that server calls the device.
         #[prost(string, tag = "281")]
         Locate(::prost::alloc::string::String),
+        /// Notifications of oneM2M for the contact, which may be the address of an application.
+        #[prost(message, tag = "500")]
+        Events(super::Events),
+        /// The result of a non-blocking request of oneM2M.
+        #[prost(message, tag = "501")]
+        Result(super::OneM2mResult),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5101,6 +5297,22 @@ pub struct DeliveryResult {
     #[prost(enumeration = "DeliveryOutcome", tag = "290")]
     pub outcome: i32,
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Events {
+    #[prost(message, repeated, tag = "1")]
+    pub events: ::prost::alloc::vec::Vec<Event>,
+    /// They go as one `m2m:agn`, even if there is only one.
+    #[prost(bool, tag = "2")]
+    pub is_batch: bool,
+}
+/// `answer` is an encoded ResponsePrimitive, `note` that of the request.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OneM2mResult {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub note: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub answer: ::prost::bytes::Bytes,
+}
 /// Abilities that not every edge has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -5110,6 +5322,8 @@ pub enum EdgeAbility {
     ManagedDevices = 1,
     /// It knows a location server.
     Positions = 2,
+    /// It speaks oneM2M.
+    Onem2m = 3,
 }
 impl EdgeAbility {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -5121,6 +5335,7 @@ impl EdgeAbility {
             Self::Unspecified => "EDGE_ABILITY_UNSPECIFIED",
             Self::ManagedDevices => "EDGE_ABILITY_MANAGED_DEVICES",
             Self::Positions => "EDGE_ABILITY_POSITIONS",
+            Self::Onem2m => "EDGE_ABILITY_ONEM2M",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -5129,6 +5344,7 @@ impl EdgeAbility {
             "EDGE_ABILITY_UNSPECIFIED" => Some(Self::Unspecified),
             "EDGE_ABILITY_MANAGED_DEVICES" => Some(Self::ManagedDevices),
             "EDGE_ABILITY_POSITIONS" => Some(Self::Positions),
+            "EDGE_ABILITY_ONEM2M" => Some(Self::Onem2m),
             _ => None,
         }
     }

@@ -46,6 +46,7 @@ pub use channel::{AcceptFuture, Channel, Plain, Stream};
 pub use channel_message::{OutgoingChannelRequest, channel_response, request_notify};
 pub use channel_request::{ReceivedChannelRequest, asked};
 pub use client::{AnswerBody, Client, ClientConfig, ConnectFuture, Reach, SendError, UPLINK_TIMEOUT, Uplink};
+pub use intake::BufferedBody;
 pub use names::CORRELATION_ID;
 pub use outgoing::{Caller, response, status_code};
 pub use relay::{Hop, Relay};

@@ -27,6 +27,8 @@ pub struct Map {
     pub members: BTreeMap<NodeId, Member>,
     /// Names of the SCL.
     pub scl: Scl,
+    /// The features that the cluster uses.
+    pub features: Vec<v1::Feature>,
 }
 
 /// A member of the cluster.
@@ -64,6 +66,7 @@ impl TryFrom<&v1::DirectoryState> for Map {
                 authorities: settings.authorities.clone(),
                 founded_at: banyan_model::Timestamp(settings.founded_at_ms),
             },
+            features: state.features.clone(),
         })
     }
 }

@@ -1,10 +1,29 @@
-//! The same tree in the words of oneM2M (docs/decisions/0077): names of resources, and their representations in JSON.
+//! The JSON of oneM2M (docs/standard/onem2m/requests.md 4): bodies that create and change resources, representations, and
+//! notifications. The model has the names and the tables.
 
-mod create;
-mod names;
+mod body;
+mod content;
+mod notification;
 mod policy;
 mod represent;
+mod subscription;
+mod values;
 
-pub use create::{changed_resource, new_resource, parse_time};
-pub use names::{ADMINISTRATOR, CseNames, ae_id, application_id, path_of, resource_id};
-pub use represent::{InstanceCounts, View};
+pub use body::{link, set_member_type};
+
+use banyan_model::{Scl, onem2m::id::CseNames};
+
+/// The way in which one client is read and answered.
+#[derive(Clone, Copy, Debug)]
+pub struct Dialect<'a> {
+    /// The names of the CSE.
+    pub names: &'a CseNames,
+    /// The names of the same as SCL.
+    pub scl: &'a Scl,
+    /// True for a client that names no release, or one before 3. Such clients were written for servers that take much, and
+    /// read no fraction of a second.
+    pub is_old: bool,
+}
+
+#[cfg(test)]
+mod tests;

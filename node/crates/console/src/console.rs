@@ -188,6 +188,11 @@ impl<D: Door> Console<D> {
                 below => self.questions.subscriptions(scl, below.flatten()).await,
             },
             "explain" => self.questions.explain(scl, &text("from"), &text("method"), &text("target")).await,
+            "onem2m" => {
+                let ri =
+                    scl.local_path(&text("path")).as_ref().and_then(banyan_model::onem2m::id::of_visible);
+                json(StatusCode::OK, &serde_json::json!({ "ri": ri }))
+            }
             "requests" => {
                 let filter = RequestFilter {
                     below: text("below"),

@@ -1,6 +1,7 @@
 //! `banyan ctl explain`: shows which accessRight allows or refuses a request.
 
 use crate::{CtlError, NodeArguments, output::Output, token};
+use banyan_model::onem2m::id;
 use banyan_proto::v1::{ExplainRequest, Explanation, Method};
 use clap::{Args, ValueEnum};
 use std::time::Duration;
@@ -16,7 +17,7 @@ pub(crate) struct Explain {
     /// Method of the request; the names of HTTP methods work, too
     #[arg(long, value_enum, ignore_case = true)]
     method: RequestMethod,
-    /// Path of the resource, with sclBase
+    /// Path of the resource, with sclBase; or its resource-ID of oneM2M
     path: String,
     #[command(flatten)]
     node: NodeArguments,
@@ -52,7 +53,9 @@ impl From<RequestMethod> for Method {
 /// Explains a request; fails if the request would be refused.
 pub(crate) async fn run(explain: Explain, output: Output) -> Result<(), CtlError> {
     let Explain { from, method, path, node } = explain;
-    let target = node.scl().await?.local_path(&path).ok_or(CtlError::Elsewhere(path))?;
+    let scl = node.scl().await?;
+    let target = scl.local_path(&path).or_else(|| id::path_of(&path)).ok_or(CtlError::Elsewhere(path))?;
+    let (address, ri) = (scl.address(&target), id::of_visible(&target));
     let request = ExplainRequest {
         requesting_entity: token::absolute(from, &node).await?,
         method: Method::from(method).into(),
@@ -60,11 +63,12 @@ pub(crate) async fn run(explain: Explain, output: Output) -> Result<(), CtlError
     };
     let explanation = node.within(WITHIN, async |mut admin| admin.explain(request).await).await?;
     let Explanation { refused, because } = &explanation;
-    let json = serde_json::json!({ "allowed": refused.is_empty(), "refused": refused, "because": because });
+    let json = serde_json::json!({ "allowed": refused.is_empty(), "refused": refused, "because": because, "path": address, "ri": ri });
     output.print(json, || {
         let verdict = if refused.is_empty() { "allowed" } else { refused };
         let because: String = because.iter().map(|line| format!("  {line}\n")).collect();
-        format!("{verdict}\n{because}")
+        let names = ri.as_ref().map(|ri| format!("{address} is {ri} in oneM2M\n")).unwrap_or_default();
+        format!("{verdict}\n{because}{names}")
     })?;
     if refused.is_empty() { Ok(()) } else { Err(CtlError::NotAllowed(explanation.refused)) }
 }

@@ -470,6 +470,7 @@ async fn what_would_be_refused_ends_with_1() {
     let explain =
         async |method, path| bench.run(&["explain", "--from", "na", "--method", method, path]).await;
     explain("GET", "/m2m/containers/c").await.unwrap();
+    explain("GET", "c.c").await.unwrap();
     let refused = explain("delete", "/m2m/containers/c").await.unwrap_err();
     assert!(matches!(&refused, CtlError::NotAllowed(status) if status == "STATUS_NOT_FOUND"), "{refused:?}");
     assert_eq!(refused.exit_code(), 1);

@@ -53,7 +53,6 @@ use std::{
 };
 
 pub use banyan_client::Tls as NodeTls;
-pub use banyan_codec::onem2m::CseNames;
 pub use banyan_console::Config as Console;
 
 /// The settings of an edge.
@@ -118,11 +117,10 @@ pub struct Config {
     pub mid: Mid,
     /// Listeners for managed devices.
     pub devices: Devices,
-    /// Names under which the tree is also read by oneM2M. Default: none.
-    #[serde(skip)]
-    pub onem2m: Option<CseNames>,
     /// Listeners for MQTT.
     pub mqtt: Mqtt,
+    /// The same tree for applications of oneM2M.
+    pub onem2m: OneM2m,
     /// Settings for the operators' console at `admin`.
     pub console: Console,
     /// Requests from scripts of web pages.
@@ -291,7 +289,7 @@ impl Default for Config {
             mid: Mid::default(),
             devices: Devices::default(),
             mqtt: Mqtt::default(),
-            onem2m: None,
+            onem2m: OneM2m::default(),
             console: Console::default(),
             cors: Cors::default(),
         }
@@ -386,6 +384,7 @@ impl Config {
             SampleTable::of::<Mid>("mid"),
             SampleTable::of::<Devices>("devices"),
             SampleTable::of::<Mqtt>("mqtt"),
+            SampleTable::of::<OneM2m>("onem2m"),
             SampleTable::of::<Console>("console"),
             SampleTable::of::<Cors>("cors"),
         ];
@@ -463,6 +462,7 @@ impl Config {
         }
         self.devices.check(self)?;
         self.mqtt.check(self)?;
+        self.onem2m.check(self)?;
         self.check_limits()?;
 
         let mut certificates = Certificates::default();
@@ -550,6 +550,7 @@ mod devices;
 mod error;
 mod mid;
 mod mqtt;
+mod onem2m;
 
 pub use cors::Cors;
 pub(crate) use cors::{ANY_PORT, is_origin};
@@ -560,6 +561,7 @@ pub use error::ConfigError;
 pub use mid::{Ival, LinkSetting, Mid, NodeOfCertificate, SclOfAddress};
 pub(crate) use mid::{IvalPolicy, ValidatedMid};
 pub use mqtt::{Mqtt, RenamedTopic};
+pub use onem2m::OneM2m;
 
 /// Converts a setting in milliseconds.
 pub(crate) fn millis(setting: u64) -> Duration {

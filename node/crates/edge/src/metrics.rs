@@ -7,7 +7,7 @@ mod requests;
 mod strangers;
 
 pub(crate) use history::History;
-pub(crate) use requests::CountingService;
+pub(crate) use requests::{CountingService, OneM2mOutcome};
 pub(crate) use strangers::Strangers;
 
 use banyan_binding::{
@@ -50,6 +50,7 @@ pub struct Metrics {
     /// Devices that were refused, for the report to the nodes.
     pub(crate) strangers: Strangers,
     pub(crate) mqtt: MqttMetrics,
+    pub(crate) onem2m: OneM2mCounters,
     pub(crate) bootstraps: CreationCounters,
     pub(crate) connections: CreationCounters,
     pub(crate) closures: Counter,
@@ -135,6 +136,30 @@ counters! {
         found = "found",
         unknown = "unknown",
         failed = "failed",
+    }
+}
+
+counters! {
+    /// Requests of oneM2M, by result.
+    pub(crate) struct OneM2mCounters {
+        done = "done",
+        /// The originator is not proved, or lacks a right.
+        denied = "denied",
+        refused = "refused",
+        failed = "failed",
+    }
+}
+
+impl OneM2mCounters {
+    /// Counts an answer by its response status code.
+    pub(crate) fn count(&self, code: u16) {
+        let counter = match code {
+            ..4000 => &self.done,
+            4101 | 4103 | 4106 => &self.denied,
+            5000 | 5209 => &self.failed,
+            _ => &self.refused,
+        };
+        counter.inc();
     }
 }
 
@@ -312,6 +337,7 @@ impl Metrics {
             "result",
             self.positions.all(),
         )?;
+        page.counts("edge_onem2m_requests", "Requests of oneM2M, by result.", "result", self.onem2m.all())?;
         page.counts(
             "edge_mqtt_messages",
             "Messages that MQTT clients published, by result.",

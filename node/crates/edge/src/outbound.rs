@@ -7,11 +7,13 @@
 //! a result. So nothing is stored here, and an interrupted delivery is repeated: at least once, never lost.
 
 mod notify;
+mod post;
 mod report;
 mod scl_request;
 mod sender;
 mod stream;
 
+pub(crate) use post::post;
 pub(crate) use sender::Sender;
 
 use crate::{Config, cluster::UnreachedSubscribers, config::millis, metrics::Metrics};

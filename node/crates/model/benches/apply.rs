@@ -39,6 +39,7 @@ fn filled(container: &Path, count: u64, is_full: bool) -> Memory {
     put(Key::resource(container), Record::Resource(resource));
     for sequence in 1..=count {
         let instance = Instance {
+            extras: Vec::new(),
             id: instance_id(sequence),
             sequence,
             creation_time: Timestamp(1),

@@ -19,7 +19,9 @@ mod expire;
 mod group;
 mod instances;
 mod measured;
+mod name;
 mod online;
+mod patch;
 mod queue;
 mod reply;
 mod resource_change;
@@ -30,7 +32,7 @@ mod update;
 mod writer;
 
 use crate::{
-    Command, Operation, Path, Refusal, ResponsePrimitive, Scl, StatusCode, Timestamp, TreeView,
+    Command, Entity, Operation, Path, Refusal, ResponsePrimitive, Scl, StatusCode, Timestamp, TreeView,
     aggregation::is_aggregation, key::Key, record::Record,
 };
 use writer::Writer;
@@ -113,7 +115,7 @@ pub fn apply<V: TreeView>(
         }
     }
     let mut writer = Writer::new(view, scl, at, command);
-    let response = match run(&mut writer, command)? {
+    let response = match run(&mut writer, &command.entity, &command.operation)? {
         Ok(response) => response,
         Err(refusal) => {
             writer = Writer::new(view, scl, at, command);
@@ -125,10 +127,20 @@ pub fn apply<V: TreeView>(
     Ok(Outcome { response, replayed: None, reply, changes, effects })
 }
 
-fn run<V: TreeView>(writer: &mut Writer<'_, V>, command: &Command) -> Answer<V> {
-    match &command.operation {
+fn run<V: TreeView>(writer: &mut Writer<'_, V>, entity: &Entity, operation: &Operation) -> Answer<V> {
+    match operation {
+        Operation::NamingMembers(operation) => {
+            writer.names_members = true;
+            run(writer, entity, operation)
+        }
+        Operation::Patch { path, changes } => patch::patch(writer, path, changes),
+        Operation::ClaimName { name, holder, token } => name::claim(writer, name, holder, *token),
+        Operation::ReleaseName { name, token } => name::release(writer, name, *token),
+        Operation::MembersChanged { collection, shard, changes } => {
+            collection::members_changed(writer, collection, *shard, changes)
+        }
         Operation::Create { path, representation, notify_media } => {
-            create::create(writer, &command.entity, path, representation, *notify_media)
+            create::create(writer, entity, path, representation, *notify_media)
         }
         Operation::CreateInstance { container, id, representation, readings } => {
             create_instance::create_instance(writer, container, id.as_deref(), representation, *readings)
@@ -160,7 +172,7 @@ fn run<V: TreeView>(writer: &mut Writer<'_, V>, command: &Command) -> Answer<V> 
         Operation::EndSubscription { path, final_status } => {
             subscription::end_subscription(writer, path, *final_status)
         }
-        Operation::Execute(execution) => execute::execute(writer, &command.entity, execution),
+        Operation::Execute(execution) => execute::execute(writer, entity, execution),
         Operation::AnnouncementDone { path, sequence, scl, done } => {
             announcement::handle_outcome(writer, path, *sequence, scl, done)
         }
@@ -176,7 +188,7 @@ fn run<V: TreeView>(writer: &mut Writer<'_, V>, command: &Command) -> Answer<V> 
         Operation::Enqueue { channel: path, message, limits } => {
             channel::enqueue(writer, path, message, *limits)
         }
-        Operation::Defer(deferral) => deferred::defer(writer, &command.entity, deferral),
+        Operation::Defer(deferral) => deferred::defer(writer, entity, deferral),
         Operation::Answered { place, sequence, answer } => {
             deferred::handle_answer(writer, place, *sequence, answer)
         }

@@ -152,6 +152,7 @@ pub(crate) fn put_instance(
     }
     state.last_modified_time = Timestamp(created);
     let instance = Instance {
+        extras: Vec::new(),
         id: id.map_or_else(|| record::instance_id(sequence), str::to_owned),
         sequence,
         creation_time: Timestamp(created),

@@ -17,6 +17,8 @@ use crate::{
     conditions,
     filter::FilterCriteria,
     key::{Key, Range},
+    onem2m::view,
+    onem2m_request::Purpose,
     primitive::{Conditions, ListPlace, Listing},
     record::{Instance, InstancesState, Record},
     represent::{self, Accessor, part},
@@ -30,7 +32,7 @@ pub use device::{
     DEVICE_INFO, DeviceAction, DeviceState, NewObject, OpenCommand, ParameterChange, REPORTS, WantedObject,
     device, device_action, mgmt_objs_of, parameter_changes,
 };
-pub use discover::{Candidate, Cursor, Page, Search, discover};
+pub use discover::{Candidate, Cursor, Match, Page, Search, discover};
 pub use listing::{LISTED_BYTES_MAX, LISTED_INSTANCES_MAX, VISITED_INSTANCES_MAX};
 pub use readings::{READINGS_INSTANCES_MAX, READINGS_OCTETS_MAX};
 pub use references::resolve_references;
@@ -48,6 +50,9 @@ pub fn retrieve<V: TreeView>(
         return Ok(response);
     }
     let tree = Tree::new(view, scl);
+    if let Some(purpose) = request.purpose() {
+        return viewed(&tree, purpose, &admission.target);
+    }
     let filter = match &request.filter {
         Ok(filter) => filter,
         Err(refusal) => return Ok(refusal.clone().into()),
@@ -95,6 +100,33 @@ pub fn retrieve<V: TreeView>(
         }
     };
     Ok(result.and_then(|result| result.answer(request, filter)).unwrap_or_else(ResponsePrimitive::from))
+}
+
+/// Answers a RETRIEVE of oneM2M.
+fn viewed<V: TreeView>(
+    tree: &Tree<'_, V>,
+    purpose: Purpose,
+    target: &Target,
+) -> Result<ResponsePrimitive, V::Error> {
+    let view = match target {
+        Target::Resource { path, .. } if purpose == Purpose::Contact => {
+            tree.resource(path)?.map(|resource| view::contact(tree, resource)).transpose()?
+        }
+        Target::Resource { path, .. } => view::at(tree, path)?,
+        Target::Instance { container, sequence, .. } => tree
+            .instance(container, *sequence)?
+            .map(|instance| view::of_instance(tree.scl, container, &instance)),
+        _ => None,
+    };
+    Ok(shown(view))
+}
+
+/// Returns the answer that has a representation, or says that there is none.
+pub fn shown(representation: Option<Representation>) -> ResponsePrimitive {
+    match representation.map(Body::Representation) {
+        Some(body) => ResponsePrimitive { body, ..ResponsePrimitive::status(StatusCode::Ok) },
+        None => Refusal::not_found().into(),
+    }
 }
 
 /// Lists the members of a root collection in this shard by name, from `after` (exclusive), at most `limit`.

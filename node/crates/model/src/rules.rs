@@ -14,6 +14,7 @@ pub mod group;
 pub mod holds;
 pub mod index;
 pub mod links;
+pub mod onem2m;
 pub mod outbox;
 pub mod partial;
 pub mod repetition;

@@ -4,6 +4,7 @@
 pub mod command_values;
 pub(crate) mod deferred_path;
 pub mod entity;
+pub mod onem2m_request;
 pub mod path;
 pub mod primitive;
 pub mod readings;

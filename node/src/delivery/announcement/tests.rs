@@ -247,8 +247,8 @@ impl Source for Shard {
         Ok(())
     }
 
-    async fn operate_at_base(&self, operation: Operation) -> Result<(), SourceError> {
-        panic!("not for sclBase: {operation:?}");
+    async fn operate_at(&self, path: &Path, operation: Operation) -> Result<(), SourceError> {
+        panic!("not for {path}: {operation:?}");
     }
 }
 

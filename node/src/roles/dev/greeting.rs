@@ -1,7 +1,7 @@
 //! The first thing on the terminal: the addresses, and commands to copy.
 
 use crate::roles::demo::Participant;
-use banyan_codec::onem2m::{ADMINISTRATOR, CseNames};
+use banyan_model::onem2m::id::{ADMINISTRATOR, CseNames};
 use std::{fmt, net::SocketAddr, path::Path};
 
 /// Facts that a newcomer needs about a running trial cluster.
@@ -40,10 +40,7 @@ impl fmt::Display for Greeting<'_> {
             writeln!(f, "    MQTT     mosquitto_pub -h {host} -p {} -t home/power -m 21.5", mqtt.port())?;
         }
         let (origin, CseNames { name, id }) = onem2m;
-        writeln!(
-            f,
-            "    oneM2M   {origin}/{name}  (CSE-ID /{id}, administrator {ADMINISTRATOR}; to read only)"
-        )?;
+        writeln!(f, "    oneM2M   {origin}/{name}  (CSE-ID /{id}, administrator {ADMINISTRATOR})")?;
         writeln!(f, "    ctl      export BANYAN_NODE={node}; banyan ctl status\n")?;
         writeln!(f, "Register an application, create a container, store a value and read it:\n")?;
         let meter = format!("{base}/applications/meter");

@@ -10,6 +10,10 @@ use banyan_model::{
     announce::{self, AnnouncementPlan},
     index::Term,
     key::{Key, Range},
+    onem2m::{
+        self,
+        event::{Event, EventResource},
+    },
     outbox::{Message, Notification, OutboxEntry},
     query,
     record::Record,
@@ -192,6 +196,24 @@ impl ShardHandle {
             {
                 let promised = mem::replace(notification, Notification::Bare);
                 *notification = query::resolve_references(view, &self.inner.scl, queue, promised)?;
+            }
+            let tree = Tree::new(view, &self.inner.scl);
+            for (at, entry) in entries.iter_mut().enumerate() {
+                if let Message::Event(Event { resource, .. }) = &mut entry.message
+                    && let EventResource::Stored(instance) = resource
+                {
+                    let instance = onem2m::view::at(&tree, instance)?;
+                    total += instance
+                        .as_ref()
+                        .and_then(|view| view.long("contentSize"))
+                        .unwrap_or(0)
+                        .unsigned_abs() as usize;
+                    *resource = instance.map_or(EventResource::None, EventResource::View);
+                    if total >= bytes_max {
+                        entries.truncate(at + 1);
+                        break;
+                    }
+                }
             }
             Ok(entries)
         })

@@ -48,9 +48,11 @@ impl ShardHandle {
             let tree = Tree::new(view, &self.inner.scl);
             let mut rights = BTreeSet::new();
             for resource in resources {
-                let right = admit::right_over(&tree, resource)?;
+                let names = admit::rights_over(&tree, resource)?;
                 // One of another SCL is a URI.
-                rights.extend(right.filter(|name| name.starts_with('/')).and_then(|name| Path::parse(&name)));
+                rights.extend(
+                    names.iter().filter(|name| name.starts_with('/')).filter_map(|name| Path::parse(name)),
+                );
             }
             Ok(rights)
         })

@@ -3,17 +3,21 @@
 //!
 //! Rights in the same shard are read from the view, without a lease or a delay. Others are leased.
 
-use crate::subtree::{
-    Lease, Source,
-    handle::Inner,
-    state::view::{View, ViewError},
+use crate::{
+    clock,
+    subtree::{
+        Lease, Source,
+        handle::Inner,
+        state::view::{View, ViewError},
+    },
 };
 use banyan_model::{
     Body, Entity, Method, Path, Refusal, Representation, RequestPrimitive, ResourceType, StatusCode,
-    access::{self, Decision, DecisionReason, GoverningRight, HolderLookup},
+    access::{self, Decision, DecisionReason, Flag, GoverningRight, HolderLookup},
     admit::{self, Admission, Target, TargetAdmission},
     announce::SubtreeLookup,
     apoc::MatchDepth,
+    onem2m::policy::Circumstances,
     tree::Tree,
     validate,
 };
@@ -100,11 +104,11 @@ pub(crate) fn judge(
         Err(Lookup::Missing(source)) => return Ok(Verdict::Missing(source)),
         Err(Lookup::Failed(error)) => return Err(error),
     };
-    let decision = access::judge(
+    let decision = access::judge_in(
         &shard.scl,
         &governing,
         resolved.as_deref(),
-        &request.requesting_entity,
+        (&request.requesting_entity, &Circumstances::of(request, clock::now())),
         admission.flag,
         &mut |asked| lookup(shard, view, Source::asked(&shard.scl, asked), leases),
     );
@@ -120,6 +124,10 @@ pub(crate) fn judge(
         because,
     })?;
     Ok(match (outcome, method) {
+        // oneM2M tells a stranger that it lacks a right.
+        (Err(_), _) if request.onem2m.is_some() => {
+            Verdict::Refused(Refusal::new(StatusCode::PermissionDenied, ""))
+        }
         // An entity that may not see the resource does not learn its methods, either.
         (Err(refusal), method) if method.is_ok() || refusal.status == StatusCode::NotFound => {
             Verdict::Refused(refusal)
@@ -252,11 +260,12 @@ pub(crate) enum Sight {
     Missing(Source),
 }
 
+/// `needed`: the flag that the entity must have; `None`: any.
 pub(crate) fn sight(
     shard: &Inner,
     view: &View<'_>,
     governing: &GoverningRight,
-    entity: &Entity,
+    (entity, needed): (&Entity, Option<Flag>),
     leases: &Leases,
 ) -> Result<Sight, ViewError> {
     let (governing, resolved) = match resolve(shard, view, governing.clone(), leases) {
@@ -265,7 +274,12 @@ pub(crate) fn sight(
         Err(Lookup::Failed(error)) => return Err(error),
     };
     let mut find = |asked: HolderLookup<'_>| lookup(shard, view, Source::asked(&shard.scl, asked), leases);
-    match access::is_visible(&shard.scl, &governing, resolved.as_deref(), entity, &mut find) {
+    let requester = (entity, &Circumstances { now: Some(clock::now()), ..Circumstances::default() });
+    let flag = needed.unwrap_or(Flag::Discover);
+    let decision = access::judge_in(&shard.scl, &governing, resolved.as_deref(), requester, flag, &mut find);
+    match decision
+        .map(|decision| if needed.is_some() { decision.outcome.is_ok() } else { decision.tells_of_it() })
+    {
         Ok(true) => Ok(Sight::Visible),
         Ok(false) => Ok(Sight::Hidden),
         Err(Lookup::Missing(source)) => Ok(Sight::Missing(source)),

@@ -7,6 +7,7 @@ use super::authorise::{self, Leases, Sight};
 use crate::subtree::{ShardError, ShardHandle, Source};
 use banyan_model::{
     Entity,
+    access::Flag,
     query::{self, Candidate, Cursor, Search},
 };
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -35,10 +36,14 @@ impl ShardHandle {
     ) -> Result<(Vec<String>, Option<Cursor>), ShardError> {
         let mut uris = Vec::new();
         let mut next = from;
+        let needed = search
+            .filter
+            .as_ref()
+            .map(|filter| if filter.is_discovery { Flag::Discover } else { Flag::Read });
         for _ in 0..STEPS_MAX {
             let scl = &self.inner.scl;
             let page = self.inner.read(|view| query::discover(view, scl, search, next.take(), VISITS_MAX))?;
-            uris.extend(self.visible(entity, page.candidates, deadline).await?);
+            uris.extend(self.visible((entity, needed), page.candidates, deadline).await?);
             next = page.next;
             if next.is_none() || uris.len() >= limit {
                 break;
@@ -51,7 +56,7 @@ impl ShardHandle {
     /// Returns the candidates that the entity may see.
     async fn visible(
         &self,
-        entity: &Entity,
+        requester: (&Entity, Option<Flag>),
         mut candidates: Vec<Candidate>,
         deadline: Instant,
     ) -> Result<Vec<String>, ShardError> {
@@ -62,7 +67,7 @@ impl ShardHandle {
             let mut missing = HashSet::<Source>::new();
             self.inner.read(|view| {
                 for candidate in candidates.drain(..) {
-                    match authorise::sight(&self.inner, view, &candidate.governing, entity, &leases)? {
+                    match authorise::sight(&self.inner, view, &candidate.governing, requester, &leases)? {
                         Sight::Visible => uris.push(candidate.uri),
                         Sight::Hidden => {}
                         Sight::Missing(source) => {

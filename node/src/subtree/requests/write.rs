@@ -8,8 +8,8 @@ use crate::subtree::{
 };
 use banyan_client::Permit;
 use banyan_model::{
-    Command, Execution, Operation, RequestId, RequestPrimitive, ResourceType, ResponsePrimitive, StatusCode,
-    SubtreeRoot, apply,
+    Command, Execution, Method, Operation, RequestId, RequestPrimitive, ResourceType, ResponsePrimitive,
+    StatusCode, SubtreeRoot, apply,
     group::VerifiedMembers,
     path::Slot,
     repetition,
@@ -250,10 +250,13 @@ fn decide(
         CheckOutcome::Refused(refusal) => return Ok(Decision::Answer(refusal.into())),
         CheckOutcome::Missing(source) => return Ok(Decision::Missing(source, Box::new(request))),
     }
-    match authorise::announcement(shard, view, &mut request, &mut admission, leases, arrived)? {
-        CheckOutcome::Done => {}
-        CheckOutcome::Refused(refusal) => return Ok(Decision::Answer(refusal.into())),
-        CheckOutcome::Missing(path) => return Ok(Decision::Missing(path, Box::new(request))),
+    // An UPDATE of oneM2M leaves announceTo as it is.
+    if request.onem2m.is_none() || request.method != Method::Update {
+        match authorise::announcement(shard, view, &mut request, &mut admission, leases, arrived)? {
+            CheckOutcome::Done => {}
+            CheckOutcome::Refused(refusal) => return Ok(Decision::Answer(refusal.into())),
+            CheckOutcome::Missing(path) => return Ok(Decision::Missing(path, Box::new(request))),
+        }
     }
     if request.readings.is_some() && !shard.group.uses(Feature::Readings) {
         request.readings = None;
@@ -266,6 +269,7 @@ fn decide(
             if command.operation.stores_instances() && shard.group.uses(Feature::InstanceTimes) {
                 command.operation.order_instances(command.at);
             }
+            command.operation = shard.with_members_named(command.operation);
             match repeated(shard, view, &command.operation)? {
                 Some(response) => Decision::Answer(response),
                 None => Decision::Propose(command),

@@ -4,6 +4,8 @@
 //! message that was never released may change. To update the files run `BANYAN_GOLDEN=rewrite cargo test -p
 //! banyan-proto`, and read the difference before committing it.
 
+mod onem2m;
+
 use super::files;
 use crate::{convert::*, release::Feature, v1};
 use banyan_model::{
@@ -34,7 +36,7 @@ const SPAN: MeasuredSpan = MeasuredSpan { first: Timestamp(AT.0 - 86_400_000), l
 
 #[test]
 fn commands_are_written_and_read_byte_for_byte() {
-    for (name, operation) in operations() {
+    for (name, operation) in operations().into_iter().chain(onem2m::operations()) {
         let id = RequestId { session: 0x0123_4567_89ab_cdef, sequence: 300, acked_below: 298 };
         let entity = Entity("/m2m/applications/meterReader".to_owned());
         let command = Command { id, at: AT, entity, operation, hops: 0, trace: None };
@@ -45,7 +47,7 @@ fn commands_are_written_and_read_byte_for_byte() {
 
 #[test]
 fn records_are_written_and_read_byte_for_byte() {
-    for (name, record) in records() {
+    for (name, record) in records().into_iter().chain(onem2m::records()) {
         let bytes = check(&format!("record.{name}"), record_to_bytes(&record));
         assert_eq!(record_from_bytes(bytes), Ok(record), "{name}");
     }
@@ -411,8 +413,9 @@ fn a_field_of_a_later_release_is_not_passed_over() {
 /// Every file belongs to a message above.
 #[test]
 fn the_folder_holds_exactly_the_golden_files() {
-    let mut expected: BTreeSet<String> = operations().iter().map(|(n, _)| format!("command.{n}")).collect();
-    expected.extend(records().iter().map(|(n, _)| format!("record.{n}")));
+    let mut expected: BTreeSet<String> =
+        operations().iter().chain(&onem2m::operations()).map(|(n, _)| format!("command.{n}")).collect();
+    expected.extend(records().iter().chain(&onem2m::records()).map(|(n, _)| format!("record.{n}")));
     expected.extend(keys_commands().iter().map(|(n, _)| format!("keys_command.{n}")));
     expected.extend(
         [
@@ -698,6 +701,7 @@ fn notify_body() -> Struct {
 fn records() -> Vec<(&'static str, Record)> {
     let path = || Path::parse("containers/a%20b").expect("a path");
     let instance = || Instance {
+        extras: Vec::new(),
         id: "ci-1".to_owned(),
         sequence: 300,
         creation_time: AT,
@@ -891,6 +895,7 @@ fn place() -> Path {
 
 fn deferral() -> Deferral {
     Deferral {
+        note: Bytes::new(),
         place: place(),
         request: Bytes::from_static(b"request"),
         digest: 0x0123_4567_89ab_cdef,
@@ -908,6 +913,7 @@ fn deferral() -> Deferral {
 
 fn deferred() -> DeferredRequest {
     DeferredRequest {
+        note: Bytes::new(),
         entity: "/m2m/applications/meterReader".to_owned(),
         at: AT,
         number: 300,

@@ -10,6 +10,7 @@ use banyan_model::{
     filter::FilterCriteria,
     group::VerifiedMembers,
     late_group::LateGroups,
+    onem2m_request::{OneM2mRequest, Purpose},
     outbox::{Message, Notification, OutboxEntry},
     partial::Edit,
     path::{ROOT_COLLECTIONS, Slot},
@@ -262,6 +263,7 @@ fn deferral() -> impl Strategy<Value = Deferral> {
     let saf = (option::of(time()), option::of(storing));
     (path(), octets(), any::<[u64; 2]>(), option::of(text()), media(), limits, saf).prop_map(
         |(place, request, [digest, lifetime_ms], contact, media, limits, (keep_until, storing))| Deferral {
+            note: request.slice(request.len() / 2..),
             place,
             request,
             digest,
@@ -299,6 +301,7 @@ fn deferred() -> impl Strategy<Value = DeferredRequest> {
     (first, option::of(octets()), option::of(time()), saf).prop_map(
         |((entity, at, [number, digest, lifetime_ms, octets], contact, media), answer, expires, saf)| {
             DeferredRequest {
+                note: entity.clone().into(),
                 entity,
                 at,
                 number,
@@ -376,6 +379,11 @@ fn instance() -> impl Strategy<Value = Instance> {
             (search_strings, content_types, content_size, content),
             (span, behind, is_retained),
         )| Instance {
+            extras: search_strings
+                .first()
+                .map(|text| ("cnf", Value::Text(text.clone())))
+                .into_iter()
+                .collect(),
             id,
             sequence,
             creation_time,
@@ -591,9 +599,10 @@ pub(super) fn request() -> impl Strategy<Value = RequestPrimitive> {
     let listing = (listing, option::of(readings_request()));
     let passed_on =
         (point, vec(text(), 0..3), correlation, option::of(text()), listing, any::<u32>(), reached_at);
-    let saf = (option::of(rcat()), option::of(trpdt()));
+    let saf = (option::of(rcat()), option::of(trpdt()), option::of(onem2m_request()));
     (method(), path(), text(), body(), filter, conditions(), media(), passed_on, saf).prop_map(
         |(method, target, entity, body, filter, conditions, notify_media, passed_on, saf)| RequestPrimitive {
+            onem2m: saf.2.map(Box::new),
             method,
             target,
             requesting_entity: Entity(entity),
@@ -613,6 +622,30 @@ pub(super) fn request() -> impl Strategy<Value = RequestPrimitive> {
             trpdt: saf.1,
         },
     )
+}
+
+fn onem2m_request() -> impl Strategy<Value = OneM2mRequest> {
+    use Purpose::{Contact, Location, Name, Operation, Result, Search};
+    let purpose = proptest::sample::select(vec![Operation, Search, Location, Name, Contact, Result]);
+    let source = option::of(any::<std::net::IpAddr>());
+    (
+        purpose,
+        option::of(text()),
+        vec(text(), 0..3),
+        vec((text(), text()), 0..3),
+        source,
+        any::<bool>(),
+        octets(),
+    )
+        .prop_map(|(purpose, root_name, names, filter, source, is_proved, note)| OneM2mRequest {
+            purpose,
+            root_name,
+            names,
+            filter,
+            source,
+            is_proved,
+            note,
+        })
 }
 
 pub(super) fn response() -> impl Strategy<Value = ResponsePrimitive> {
@@ -643,8 +676,9 @@ pub(super) fn response() -> impl Strategy<Value = ResponsePrimitive> {
 pub(super) fn discovery() -> impl Strategy<Value = (Entity, Search, Option<Cursor>)> {
     let cursor = (any::<u32>(), vec(any::<u8>(), 0..40), any::<u64>())
         .prop_map(|(stage, after, instance)| Cursor { stage, after, instance });
-    (text(), filter(), path(), option::of(cursor))
-        .prop_map(|(entity, criteria, prefix, from)| (Entity(entity), Search { criteria, prefix }, from))
+    (text(), filter(), path(), option::of(cursor)).prop_map(|(entity, criteria, prefix, from)| {
+        (Entity(entity), Search { criteria, prefix, filter: None }, from)
+    })
 }
 
 pub(super) fn members() -> impl Strategy<Value = Vec<(ResourceType, NamedReference)>> {

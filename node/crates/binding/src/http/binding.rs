@@ -316,7 +316,15 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         intake::Rules { limits: &self.config.limits, plain_forms: self.config.plain_forms }
     }
 
-    async fn read_body(&self, head: &Parts, body: Incoming) -> Result<BufferedBody, Box<ResponsePrimitive>> {
+    /// Reads the body of a request within the limits, also for another protocol at the same port.
+    ///
+    /// # Errors
+    /// It is too large or too slow, or there is no room for it now.
+    pub async fn read_body(
+        &self,
+        head: &Parts,
+        body: Incoming,
+    ) -> Result<BufferedBody, Box<ResponsePrimitive>> {
         let bounds = intake::Bounds {
             bytes_max: self.config.limits.bytes_max,
             timeout: self.config.body_timeout,

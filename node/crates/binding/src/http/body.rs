@@ -87,7 +87,7 @@ impl ResponseBody {
     }
 
     /// Calls `on_sent` when the connection has taken the complete body; never if it does not.
-    pub(super) fn confirm(&mut self, on_sent: SentCallback) {
+    pub fn confirm(&mut self, on_sent: SentCallback) {
         self.last = self.first.split_off(self.first.len().saturating_sub(2));
         self.on_sent = Some(on_sent);
     }

@@ -14,8 +14,10 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
 /// A body with its share of the budget.
-pub(super) struct BufferedBody {
-    pub(super) bytes: Bytes,
+#[derive(Debug)]
+pub struct BufferedBody {
+    /// Its octets.
+    pub bytes: Bytes,
     pub(super) _share: Share,
 }
 

@@ -1,5 +1,7 @@
 //! Checks of the fuzz targets: everything that was read can be written in all formats and read back unchanged.
 
+pub mod onem2m;
+
 use banyan_codec::{
     Edition, Expect, Format, Limits, Style, decode, encode_body,
     readings::{self, Arrival, NewBatch, Writer, stored},

@@ -1,168 +1,174 @@
-//! The rules of an access control policy are the permissions of an accessRight.
+//! `pv` and `pvs` of an access control policy, and the permissions of an accessRight shown as such.
 
 use super::{
-    create::{texts, whole_number, wrong},
-    names::{ADMINISTRATOR, ae_id, path_of, resource_id},
+    Dialect,
+    body::{Attributes, parsed},
+    values::members,
 };
 use banyan_model::{
-    Path, Refusal, Scl, StatusCode, Value,
-    value::{Struct, struct_of},
+    Refusal, Representation, Value,
+    onem2m::{
+        address, extra,
+        filter::fits,
+        id::{self, ae_id},
+        policy::{self, Context, EVERYBODY, EVERYTHING, NOTIFY, OPERATIONS, Rule},
+    },
+    value::Struct,
 };
 use serde_json::{Value as Json, json};
 
-/// Flags of a permission and their numbers in `acop`.
-const OPERATIONS: [(&str, i64); 5] =
-    [("CREATE", 1), ("READ", 2), ("WRITE", 4), ("DELETE", 8), ("DISCOVER", 32)];
-/// `acop` of all operations. It includes NOTIFY, which ETSI M2M allows everybody.
-const EVERYTHING: i64 = 63;
-const EVERYBODY: &str = "all";
+/// The two halves of a policy: the attribute, the extra with its rules, and the attribute of ETSI M2M.
+const HALVES: [(&str, &str, &str); 2] =
+    [("pv", extra::RULES, "permissions"), ("pvs", extra::SELF_RULES, "selfPermissions")];
 
-/// Returns the permissions of an accessRight as the rules of a policy.
-pub(super) fn rules(scl: &Scl, permissions: Option<&Value>) -> Json {
-    let Some(Value::Struct(permissions)) = permissions else { return json!({ "acr": [] }) };
-    let rule = |permission: &Struct| {
-        let flags: Vec<&str> =
-            structs(permission, "permissionFlags").flat_map(|flags| listed(flags, "flag")).collect();
-        let operations = OPERATIONS.iter().filter(|(name, _)| flags.contains(name));
-        let operations = match operations.map(|(_, number)| number).sum() {
-            all if all == EVERYTHING - 16 => EVERYTHING,
-            some => some,
-        };
-        let holders: Vec<&Struct> = structs(permission, "permissionHolders").collect();
-        let is_for_all = holders.iter().any(|holders| holders.get("all").is_some());
-        let references = holders.iter().flat_map(|holders| structs(holders, "holderRefs"));
-        let references = references.flat_map(|references| listed(references, "holderRef"));
-        let originators = is_for_all.then(|| EVERYBODY.to_owned()).into_iter();
-        let originators: Vec<String> =
-            originators.chain(references.map(|holder| originator(scl, holder))).collect();
-        json!({ "acor": originators, "acop": operations })
-    };
-    json!({ "acr": structs(permissions, "permission").map(rule).collect::<Vec<_>>() })
-}
-
-/// Reads the rules of a policy. `attribute`: where they stand.
-///
-/// # Errors
-/// [`StatusCode::NotImplemented`] for rules with conditions, which ETSI M2M cannot express, else [`StatusCode::BadRequest`].
-pub(super) fn permissions(scl: &Scl, attribute: &str, rules: &Json) -> Result<Value, Refusal> {
-    let refuse = |why: &str| wrong(&format!("{attribute}: {why}"));
-    let rules = rules.get("acr").and_then(Json::as_array).ok_or_else(|| refuse("has no list acr"))?;
-    let mut permissions = Vec::with_capacity(rules.len());
-    for rule in rules {
-        let rule = rule.as_object().ok_or_else(|| refuse("a rule has acor and acop"))?;
-        if let Some(condition) = rule.keys().find(|name| !["acor", "acop"].contains(&name.as_str())) {
-            let why = format!("{attribute}: {condition} is not implemented in this release");
-            return Err(Refusal::new(StatusCode::NotImplemented, why));
+impl Dialect<'_> {
+    /// Adds the rules of a policy, and the permissions that show them to ETSI clients.
+    pub(super) fn policy(
+        &self,
+        attributes: &Attributes<'_>,
+        policy: &mut Representation,
+    ) -> Result<(), Refusal> {
+        for (name, extra, permissions) in HALVES {
+            let Some(raw) = attributes.get(name) else { continue };
+            let value = parsed(name, raw)?;
+            let rules = members(name, &value, &["acr"], &[])?.get("acr");
+            let rules = rules.map_or(Ok(&[][..]), |rules| self.items("acr", rules))?;
+            let rules: Vec<Rule> = rules.iter().map(|rule| self.rule(rule)).collect::<Result<_, _>>()?;
+            if name == "pvs" && rules.is_empty() {
+                return Err(Refusal::attribute(name, "needs a rule: it says who may change the policy"));
+            }
+            policy.set(extra, policy::stored(&rules));
+            policy.set(permissions, policy::permissions(self.scl, &rules));
         }
-        let operations = rule.get("acop").and_then(whole_number).filter(|sum| (1..=EVERYTHING).contains(sum));
-        let operations = operations.ok_or_else(|| refuse("acop is a sum from 1 to 63"))?;
-        let flags = OPERATIONS.iter().filter(|(_, number)| operations & number != 0);
-        let flags = flags.map(|(name, _)| ("flag", Value::Text((*name).to_owned()))).collect();
+        Ok(())
+    }
 
-        let originators = rule.get("acor").and_then(texts).ok_or_else(|| refuse("acor is a list of ids"))?;
-        let mut holders = Vec::new();
-        let mut references = Vec::new();
-        for originator in originators {
-            if originator == EVERYBODY {
-                holders.push(("all", Value::Empty));
-            } else {
-                let holder = holder(scl, &originator).ok_or_else(|| {
-                    refuse(&format!("{originator} is no AE-ID, no id of a group and not `all`"))
-                })?;
-                references.push(("holderRef", Value::Text(holder)));
+    fn rule(&self, rule: &Json) -> Result<Rule, Refusal> {
+        let rule = members("acr", rule, &["acor", "acop", "acco", "acod", "acaf"], &["aca"])?;
+        let needed = |name| rule.get(name).ok_or_else(|| Refusal::attribute(name, "is missing in a rule"));
+        let listed = |name| rule.get(name).map_or(Ok(&[][..]), |items| self.items(name, items));
+        let operations = self.number("acop", needed("acop")?)?;
+        if !(1..=EVERYTHING).contains(&operations) {
+            return Err(Refusal::attribute("acop", "is a sum from 1 to 63"));
+        }
+        let mut child_types = Vec::new();
+        for details in listed("acod")? {
+            let details = members("acod", details, &["ty", "chty"], &["spty"])?;
+            let parent = details.get("ty").map(|parent| self.number("ty", parent)).transpose()?;
+            let children = details.get("chty").map(|children| self.numbers("chty", children)).transpose()?;
+            let children = children.filter(|children| !children.is_empty());
+            let children = children.ok_or_else(|| Refusal::attribute("acod", "needs types in chty"))?;
+            child_types.extend(
+                children
+                    .iter()
+                    .map(|child| parent.map_or(child.to_string(), |parent| format!("{parent}/{child}"))),
+            );
+        }
+        Ok(Rule {
+            originators: self
+                .texts("acor", needed("acor")?)?
+                .iter()
+                .flat_map(|one| self.originators(one))
+                .collect(),
+            operations,
+            contexts: listed("acco")?
+                .iter()
+                .map(|context| self.context(context))
+                .collect::<Result<_, _>>()?,
+            child_types,
+            needs_proof: rule.get("acaf").map_or(Ok(false), |flag| self.truth("acaf", flag))?,
+        })
+    }
+
+    fn context(&self, context: &Json) -> Result<Context, Refusal> {
+        let context = members("acco", context, &["actw", "acip"], &["aclr", "acui", "acec", "acl"])?;
+        let windows = context.get("actw").map_or(Ok(Vec::new()), |windows| self.texts("actw", windows))?;
+        let mut networks = Vec::new();
+        if let Some(families) = context.get("acip") {
+            for addresses in members("acip", families, &["ipv4", "ipv6"], &[])?.values() {
+                networks.extend(self.texts("acip", addresses)?);
             }
         }
-        if !references.is_empty() {
-            holders.insert(0, ("holderRefs", struct_of("HolderRefListType", references)));
+        if let Some(window) = windows.iter().find(|window| !policy::is_window(window)) {
+            return Err(Refusal::attribute(
+                "actw",
+                format_args!("{window} is no window such as * 0-30 8-18 * * * *"),
+            ));
         }
-        let fields = vec![
-            ("permissionFlags", struct_of("PermissionFlagListType", flags)),
-            ("permissionHolders", struct_of("PermissionHolderType", holders)),
-        ];
-        permissions.push(("permission", struct_of("PermissionType", fields)));
-    }
-    Ok(struct_of("PermissionListType", permissions))
-}
-
-/// Returns a holder of a permission as originator.
-fn originator(scl: &Scl, holder: &str) -> String {
-    match scl.local_path(holder).as_ref().map(Path::segments) {
-        Some([]) => ADMINISTRATOR.to_owned(),
-        Some([collection, application]) if collection == "applications" => ae_id(application),
-        _ => reference(scl, holder),
-    }
-}
-
-/// Reverses [`originator`].
-fn holder(scl: &Scl, originator: &str) -> Option<String> {
-    // An AE-ID may name its CSE, too.
-    let id = originator.rsplit('/').next().unwrap_or_default();
-    if id == ADMINISTRATOR {
-        return Some(scl.base.clone());
-    }
-    let path = path_of(id)?;
-    let may_hold = matches!(path.segments(), [.., collection, _] if ["applications", "groups"].contains(&collection.as_str()));
-    may_hold.then(|| scl.address(&path))
-}
-
-/// Returns a reference of this SCL as resource-ID, and any other as it is.
-pub(super) fn reference(scl: &Scl, uri: &str) -> String {
-    scl.local_path(uri).map_or_else(|| uri.to_owned(), |path| resource_id(&path))
-}
-
-fn structs<'a>(of: &'a Struct, name: &str) -> impl Iterator<Item = &'a Struct> {
-    of.all(name).filter_map(|value| match value {
-        Value::Struct(inner) => Some(inner),
-        _ => None,
-    })
-}
-
-fn listed<'a>(of: &'a Struct, name: &str) -> impl Iterator<Item = &'a str> {
-    of.all(name).filter_map(|value| match value {
-        Value::Text(text) => Some(text.as_str()),
-        _ => None,
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use banyan_model::Timestamp;
-
-    fn scl() -> Scl {
-        Scl {
-            id: "nscl".to_owned(),
-            base: "/m2m".to_owned(),
-            authorities: Vec::new(),
-            founded_at: Timestamp(0),
+        if let Some(network) = networks.iter().find(|network| !policy::is_network(network)) {
+            return Err(Refusal::attribute(
+                "acip",
+                format_args!("{network} is no network such as 10.0.0.0/8"),
+            ));
         }
-    }
-
-    #[test]
-    fn rules_are_shown_as_they_were_sent() {
-        let rules_sent = json!({ "acr": [
-            { "acor": ["all"], "acop": 2 },
-            { "acor": ["Cmyself", "Cetsi-meter", "CAdmin", "g.friends"], "acop": 63 },
-            { "acor": [], "acop": 34 },
-        ] });
-        let permissions = permissions(&scl(), "pv", &rules_sent).expect("sound rules");
-        assert_eq!(rules(&scl(), Some(&permissions)), rules_sent);
-        assert_eq!(holder(&scl(), "/id-in/Cetsi-meter").as_deref(), Some("/m2m/applications/meter"));
-    }
-
-    #[test]
-    fn a_refused_rule_names_the_cause() {
-        for (rules, cause) in [
-            (json!([]), "pv: has no list acr"),
-            (json!({ "acr": [{ "acor": ["all"] }] }), "acop"),
-            (json!({ "acr": [{ "acor": ["all"], "acop": 64 }] }), "1 to 63"),
-            (json!({ "acr": [{ "acop": 1 }] }), "acor"),
-            (json!({ "acr": [{ "acor": ["/id-gw/C*"], "acop": 1 }] }), "/id-gw/C* is no AE-ID"),
-            (json!({ "acr": [{ "acor": ["c.box"], "acop": 1 }] }), "c.box is no AE-ID"),
-            (json!({ "acr": [{ "acor": ["all"], "acop": 1, "acco": [] }] }), "acco is not implemented"),
-        ] {
-            let refused = permissions(&scl(), "pv", &rules).expect_err("wrong rules").info;
-            assert!(refused.contains(cause), "{refused}");
+        // It would allow at any time from anywhere, which nobody means by writing a condition.
+        if windows.is_empty() && context.contains_key("actw")
+            || networks.is_empty() && context.contains_key("acip")
+        {
+            return Err(Refusal::attribute("acco", "has an empty condition"));
         }
+        Ok(Context { windows, networks })
+    }
+
+    /// Returns an entry of `acor` as a rule has it. A pattern over CSEs may stand for applications of this one, too.
+    fn originators(&self, sent: &str) -> Vec<String> {
+        let path = id::path_of(sent.rsplit('/').next().unwrap_or_default());
+        let is_group =
+            |path: &_| address::steps(path).is_some_and(|steps| matches!(steps.last(), Some(("groups", _))));
+        if let Some(group) = path.filter(is_group) {
+            return vec![self.scl.address(&group)];
+        }
+        let sent = id::within_provider(sent);
+        if !sent.contains('*') {
+            let entity = id::entity(self.scl, self.names, sent).filter(|_| sent != EVERYBODY);
+            return vec![
+                entity.map_or_else(|| sent.to_owned(), |entity| id::originator(self.scl, &entity.0)),
+            ];
+        }
+        let of_cse = sent.strip_prefix('/').and_then(|pattern| pattern.split_once('/'));
+        let own = of_cse.filter(|(cse, _)| fits(cse, &self.names.id)).map(|(_, stem)| stem);
+        [sent].into_iter().chain(own).map(str::to_owned).collect()
+    }
+
+    /// Returns permissions of ETSI M2M as the rules of a policy.
+    pub(super) fn rules(&self, permissions: &Struct) -> Json {
+        let rule = |permission: &Struct| {
+            let flags: Vec<&str> =
+                permission.structs("permissionFlags").flat_map(|flags| flags.texts("flag")).collect();
+            let operations = OPERATIONS.iter().filter(|(name, _)| flags.contains(name));
+            let operations = match operations.map(|(_, number)| number).sum() {
+                all if all == EVERYTHING - NOTIFY => EVERYTHING,
+                some => some,
+            };
+            let originators =
+                permission.structs("permissionHolders").flat_map(|holders| self.holders(holders));
+            json!({ "acor": originators.collect::<Vec<_>>(), "acop": operations })
+        };
+        json!({ "acr": permissions.structs("permission").map(rule).collect::<Vec<_>>() })
+    }
+
+    fn holders(&self, holders: &Struct) -> Vec<String> {
+        let ids = |name| match holders.get(name) {
+            Some(Value::List(ids)) => ids.as_slice(),
+            _ => &[],
+        };
+        let mut originators: Vec<String> =
+            holders.get("all").map(|_| EVERYBODY.to_owned()).into_iter().collect();
+        for holder in holders.structs("holderRefs").flat_map(|references| references.texts("holderRef")) {
+            let holder = self.scl.entity(holder).0;
+            // An SCL stands for its applications, too.
+            match id::originator(self.scl, &holder) {
+                _ if holder == self.scl.base => originators.push("*".to_owned()),
+                same if same == holder => originators.push(id::reference(self.scl, &self.names.id, &holder)),
+                cse if cse.rfind('/') == Some(0) => originators.extend([format!("{cse}/*"), cse]),
+                application => originators.push(application),
+            }
+        }
+        originators.extend(ids("applicationIDs").iter().map(|id| ae_id(id)));
+        originators.extend(ids("sclIDs").iter().map(|id| format!("/{id}")));
+        let domains = holders.structs("domains").flat_map(|domains| domains.texts("domain"));
+        originators
+            .extend(domains.map(|domain| format!("//{}", domain.rsplit("://").next().unwrap_or(domain))));
+        originators
     }
 }

@@ -5,6 +5,7 @@
 //! type once. Management objects and parameters represent all types that specialise them.
 
 mod applications;
+mod onem2m;
 mod paths;
 mod readings;
 mod schemas;
@@ -16,8 +17,8 @@ use banyan_model::{Body, ResourceType};
 use serde_json::{Value as Json, json};
 use std::{collections::BTreeSet, fs, path::PathBuf};
 
-/// The whole description, and the part that an edge serves.
-const FILES: [&str; 2] = ["docs/openapi.json", "node/crates/edge/src/openapi.json"];
+/// The whole description, the part that an edge serves, and that of oneM2M.
+const FILES: [&str; 3] = ["docs/openapi.json", "node/crates/edge/src/openapi.json", "docs/onem2m.json"];
 
 fn description() -> Json {
     json!({
@@ -57,7 +58,9 @@ fn description() -> Json {
 #[test]
 fn the_description_is_the_one_of_the_tables() {
     let whole = description();
-    for (name, description) in FILES.into_iter().zip([&whole, &applications::part(&whole)]) {
+    for (name, description) in
+        FILES.into_iter().zip([&whole, &applications::part(&whole), &onem2m::description()])
+    {
         let file = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../..").join(name);
         let written = text(description);
         if std::env::var("BANYAN_GOLDEN").is_ok_and(|value| value == "rewrite") {

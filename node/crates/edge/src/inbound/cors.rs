@@ -8,7 +8,7 @@ use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 /// Methods of the resource tree.
 const METHODS: &str = "GET, HEAD, POST, PUT, DELETE";
 /// Headers that scripts may read, besides the few that they always may.
-const EXPOSED: &str = "Location, Link, ETag, Retry-After, WWW-Authenticate, Allow, X-Banyan-Members-Failed, X-M2M-RI, X-M2M-RSC";
+const EXPOSED: &str = "Location, Link, ETag, Retry-After, WWW-Authenticate, Allow, X-Banyan-Members-Failed, Content-Location, X-M2M-RI, X-M2M-RSC, X-M2M-RVI, X-M2M-CTS, X-M2M-CTO";
 /// Seconds for which a browser remembers a permission.
 const REMEMBERED: &str = "600";
 /// Origins whose pages may send requests: `https://app.example.com`, `http://localhost:*`, or `*` for all.

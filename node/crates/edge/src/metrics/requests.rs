@@ -7,7 +7,7 @@ use banyan_binding::{
 };
 use banyan_console::Recorder;
 use banyan_metrics::{Gauge, Histogram};
-use banyan_model::channel;
+use banyan_model::{Path, channel, onem2m::id::resource_id};
 use banyan_trace::{Kind, Step, Trace};
 use http::{Method, Request, StatusCode};
 use hyper::body::Incoming;
@@ -80,17 +80,32 @@ struct Exchange<'a> {
     line: Option<Line>,
 }
 
+/// Extension of a response to a request of oneM2M, by which its trace and its log line get the names of both standards.
+#[derive(Clone, Debug)]
+pub(crate) struct OneM2mOutcome {
+    /// The resource that was shown or created.
+    pub(crate) resource: Option<Path>,
+    /// The response status code.
+    pub(crate) code: u16,
+}
+
 /// Further details of a request for its log line.
 struct Line {
     path: String,
     peer: SocketAddr,
     trace: Option<Trace>,
+    onem2m: Option<OneM2mOutcome>,
 }
 
 impl Line {
     fn new(request: &Request<Incoming>, peer: &Peer, trace: Option<Trace>) -> Option<Line> {
         let is_wanted = tracing::enabled!(target: LOG, tracing::Level::DEBUG);
-        is_wanted.then(|| Line { path: request.uri().path().to_owned(), peer: peer.address, trace })
+        is_wanted.then(|| Line {
+            path: request.uri().path().to_owned(),
+            peer: peer.address,
+            trace,
+            onem2m: None,
+        })
     }
 }
 
@@ -100,12 +115,16 @@ impl Drop for Exchange<'_> {
         if !self.is_poll {
             self.counters.times[self.method].took(self.start.elapsed());
         }
-        let Some(Line { path, peer, trace }) = self.line.take() else { return };
+        let Some(Line { path, peer, trace, onem2m }) = self.line.take() else { return };
+        let resource = onem2m.as_ref().and_then(|outcome| outcome.resource.as_ref());
         tracing::debug!(
             target: LOG,
             method = METHODS[self.method],
             path,
             status = self.status.map_or(0, |status| status.as_u16()),
+            rsc = onem2m.as_ref().map(|outcome| outcome.code),
+            resource = resource.map(tracing::field::display),
+            ri = resource.map(resource_id),
             ms = self.start.elapsed().as_millis() as u64,
             %peer,
             trace = trace.map(|trace| format!("{:032x}", trace.id)),
@@ -126,7 +145,7 @@ impl<S: Service> Service for CountingService<S> {
     async fn call(&self, mut request: Request<Incoming>, peer: &Peer) -> Response {
         let method = method(request.method());
         // A poll lasts until a message arrives.
-        let is_poll = request.uri().path().rsplit('/').next() == Some(channel::POLL);
+        let is_poll = matches!(request.uri().path().rsplit('/').next(), Some(channel::POLL | "pcu"));
         let _in_flight = GaugeGuard::of(&self.in_flight);
         let start = Instant::now();
         let step = self.step(METHODS[method], &request);
@@ -136,10 +155,13 @@ impl<S: Service> Service for CountingService<S> {
         let recording = self.recorder.as_ref().and_then(|recorder| recorder.begin(&mut request, peer));
         let response = banyan_trace::within(trace, self.service.call(request, peer)).await;
         if let Some(step) = step {
-            end(step, response.status());
+            end(step, &response);
         }
         if let Some(recording) = recording {
             recording.end(&response);
+        }
+        if let Some(line) = &mut exchange.line {
+            line.onem2m = response.extensions().get().cloned();
         }
         exchange.status = Some(response.status());
         response
@@ -158,7 +180,15 @@ impl<S> CountingService<S> {
     }
 }
 
-fn end(mut step: Step, status: StatusCode) {
+fn end(mut step: Step, response: &Response) {
+    if let Some(OneM2mOutcome { resource, code }) = response.extensions().get() {
+        step.note("onem2m.rsc", i64::from(*code));
+        if let Some(resource) = resource {
+            step.note("banyan.resource", resource.to_string());
+            step.note("onem2m.ri", resource_id(resource));
+        }
+    }
+    let status = response.status();
     step.note("http.response.status_code", i64::from(status.as_u16()));
     if status.is_server_error() {
         step.fail(status.to_string());

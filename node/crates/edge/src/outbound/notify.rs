@@ -121,7 +121,15 @@ fn notify_content(
         Some(What::ErrorInfo(info)) => NotifyContent::Document(error_info(style, status, &info)),
         Some(What::TimeoutReason(reason)) => NotifyContent::TimeoutReason(reason),
         Some(What::Bare(_)) => NotifyContent::Nothing,
-        Some(What::Request(_) | What::Answer(_) | What::Collection(_) | What::Wake(_) | What::Locate(_)) => {
+        Some(
+            What::Request(_)
+            | What::Answer(_)
+            | What::Collection(_)
+            | What::Wake(_)
+            | What::Locate(_)
+            | What::Events(_)
+            | What::Result(_),
+        ) => {
             return Err(ConversionError::Missing("notify"));
         }
         None => return Err(ConversionError::Missing("what")),

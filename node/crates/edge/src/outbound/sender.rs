@@ -1,9 +1,9 @@
 //! Does the jobs of nodes that every edge can do: sends notifies and requests by HTTP.
 
-use super::Delivery;
+use super::{Delivery, post};
 use crate::config::{Config, millis};
 use banyan_binding::{
-    http::{Caller, Client, ClientConfig, Relay, SendError, UPLINK_TIMEOUT, Uplink},
+    http::{Caller, Client, ClientConfig, Relay, UPLINK_TIMEOUT, Uplink},
     tls,
 };
 use banyan_codec::Edition;
@@ -12,9 +12,6 @@ use banyan_proto::{
     convert,
     v1::{DeliveryJob, DeliveryResult, delivery_job::What},
 };
-use banyan_trace::{Kind, Step};
-use bytes::Bytes;
-use http::{HeaderMap, Request, header};
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tokio::sync::Semaphore;
 use tracing::debug;
@@ -118,58 +115,14 @@ impl Sender {
             };
         }
         let trace = job.traceparent.parse().ok();
-        let mut request = match self.request(job) {
-            Ok(request) => request,
+        match self.request(job) {
+            Ok(request) => post(&self.client, number, request, trace, limit).await,
             Err(failure) => {
                 debug!(job = number, %failure, "a notification cannot be sent");
-                return Delivery::failed(number, failure.to_string(), "undeliverable");
-            }
-        };
-        let mut step = Step::of(trace, Kind::Client, "POST");
-        if let Some(trace) = step.as_ref().map(Step::trace).or(trace)
-            && let Ok(traceparent) = trace.to_string().parse()
-        {
-            request.headers_mut().insert("traceparent", traceparent);
-        }
-        self.notify(number, request, limit, &mut step).await
-    }
-
-    async fn notify(
-        &self,
-        job: u64,
-        request: Request<Bytes>,
-        limit: Duration,
-        step: &mut Option<Step>,
-    ) -> Delivery {
-        match self.client.send_for_head(request, limit).await {
-            Ok(answer) => {
-                let status = answer.status();
-                if let Some(step) = step {
-                    step.note("http.response.status_code", i64::from(status.as_u16()));
-                    if !status.is_success() {
-                        step.fail(status.to_string());
-                    }
-                }
-                let mut delivery = Delivery::answered(job, status);
-                delivery.result.retry_after_ms = retry_after_ms(answer.headers());
-                delivery
-            }
-            Err(failure) => {
-                if let Some(step) = step {
-                    step.fail(failure.to_string());
-                }
-                let is_wrong = matches!(failure, SendError::Address { .. });
-                let label = if is_wrong { "undeliverable" } else { "unanswered" };
-                Delivery::failed(job, failure.to_string(), label)
+                Delivery::failed(number, failure.to_string(), "undeliverable")
             }
         }
     }
-}
-
-/// Reads Retry-After in seconds; its form with a date is ignored.
-fn retry_after_ms(headers: &HeaderMap) -> Option<u32> {
-    let seconds: u32 = headers.get(header::RETRY_AFTER)?.to_str().ok()?.trim().parse().ok()?;
-    seconds.checked_mul(1000)
 }
 
 #[cfg(test)]

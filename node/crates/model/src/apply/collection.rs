@@ -2,15 +2,17 @@
 
 use super::{
     Answer, Effect, queue,
-    subscription::{self, ResourceChange},
+    subscription::{self, ResourceChange, event},
     writer::Writer,
 };
 use crate::{
     Path, ResponsePrimitive, StatusCode, Timestamp, TreeView,
+    command::MemberChange,
     key::Key,
+    onem2m::{event::EventKind, view},
     outbox::{ENTRIES_MAX, Message},
     path::{ShardId, SubtreeRoot},
-    record::Record,
+    record::{Record, Resource},
     waiting,
 };
 
@@ -19,9 +21,10 @@ use crate::{
 pub(super) fn member_changed<V: TreeView>(
     writer: &mut Writer<'_, V>,
     collection: &'static str,
-    name: &str,
+    member: &Resource,
     is_created: bool,
 ) -> Result<(), V::Error> {
+    let name = member.path.name().unwrap_or_default();
     let root = SubtreeRoot::Named { collection, name: name.to_owned() };
     let entry = Key::listed(collection, name);
     if is_created {
@@ -32,7 +35,16 @@ pub(super) fn member_changed<V: TreeView>(
     writer.effect(Effect::SubtreeChanged(root.path()));
     let queue = Path::scl_base().child(collection);
     if !waiting::has(&writer.staged, &queue, ENTRIES_MAX)? {
-        return queue::enqueue(writer, &queue, Message::CollectionChanged { collection }, None);
+        let message = if writer.names_members {
+            Message::MemberChanged {
+                collection,
+                is_created,
+                member: view::of_resource(&writer.tree(), member.clone())?,
+            }
+        } else {
+            Message::CollectionChanged { collection }
+        };
+        return queue::enqueue(writer, &queue, message, None);
     }
     // sclBase's shard has been unreachable for long. The newest entry gets the new time; no more information is
     // needed. It is far from the head, which the courier may be delivering.
@@ -67,4 +79,20 @@ pub(super) fn collection_changed<V: TreeView>(
         subscription::notify(writer, &path, ResourceChange::Changed)?;
     }
     response
+}
+
+/// Queues the events of children for the subscriptions of oneM2M to CSEBase, and records the change of their collection.
+pub(super) fn members_changed<V: TreeView>(
+    writer: &mut Writer<'_, V>,
+    collection: &str,
+    shard: ShardId,
+    changes: &[MemberChange],
+) -> Answer<V> {
+    let newest = writer.tree().pointer(&Key::changed(collection, shard))?.unwrap_or(0);
+    for MemberChange { is_created, member, .. } in changes.iter().filter(|change| change.sequence > newest) {
+        let kind = if *is_created { EventKind::ChildCreated } else { EventKind::ChildDeleted };
+        event::tell_all(writer, &Path::scl_base(), kind, member, &[])?;
+    }
+    let sequence = changes.last().map_or(newest, |last| last.sequence);
+    collection_changed(writer, collection, shard, sequence, writer.at)
 }

@@ -1,14 +1,16 @@
 //! CREATE of any resource except a contentInstance (docs/standard/procedures.md 1.3, 5.1, 8.1).
 
 use super::{
-    Answer, Effect, announcement, collection, dependent, online,
-    subscription::{self, ResourceChange},
+    Answer, Effect, announcement, collection, dependent, name, online,
+    subscription::{self, ResourceChange, event},
     update,
     writer::{Writer, conflict, set_time},
 };
 use crate::{
-    Entity, Path, Refusal, Representation, ResourceType, StatusCode, SubtreeRoot, TreeView, Value, admit,
+    Body, Entity, Path, Refusal, Representation, ResourceType, StatusCode, SubtreeRoot, TreeView, Value,
+    admit,
     holds::{self, Place},
+    onem2m::{event::EventKind, extra, view},
     primitive::NotifyMedia,
     record::{InstancesState, Resource},
 };
@@ -59,6 +61,10 @@ pub(super) fn create<V: TreeView>(
     if writer.tree().resource(path)?.is_some() {
         return Ok(Err(conflict(name)));
     }
+    let is_onem2m = representation.get(extra::TYPE).is_some();
+    if is_onem2m && let Err(refusal) = name::check_siblings(writer, path)? {
+        return Ok(Err(refusal));
+    }
 
     let mut resource = Resource {
         path: path.clone(),
@@ -88,10 +94,14 @@ pub(super) fn create<V: TreeView>(
     announcement::handle_change(writer, None, &resource)?;
     let mut response = writer.response_with(StatusCode::Created, &resource);
     response.resource_uri = Some(writer.scl.address(path));
+    if is_onem2m {
+        response.body = Body::Representation(view::of_resource(&writer.tree(), resource.clone())?);
+    }
     match root {
-        Some(root) => collection::member_changed(writer, root, name, true)?,
+        Some(root) => collection::member_changed(writer, root, &resource, true)?,
         None => member_changed(writer, &collection)?,
     }
+    event::child(writer, EventKind::ChildCreated, &resource)?;
     if resource_type == ResourceType::Subscription {
         subscription::begin(writer, &resource)?;
     }
@@ -135,6 +145,11 @@ fn put_children<V: TreeView>(
                 (child_type.attribute("accessRightID"), resource.representation.text("accessRightID"))
             {
                 representation.set(attribute.field.name, Value::Text(right.to_owned()));
+            }
+            if child_type.attribute("accessRightID").is_some() {
+                let rights = extra::of(&resource.representation)
+                    .filter(|(name, _)| [extra::POLICIES, extra::OWNER].contains(name));
+                representation.attributes.extend(rights.cloned());
             }
             set_time(&mut representation, "creationTime", writer.at);
             set_time(&mut representation, "lastModifiedTime", writer.at);

@@ -5,13 +5,14 @@ use super::{
     Answer,
     creation_time::creation_time,
     instances::{self, Limits},
-    measured,
-    subscription::{self, ResourceChange},
+    measured, name,
+    subscription::{self, ResourceChange, event},
     writer::{INSTANCES, Writer, conflict},
 };
 use crate::{
-    Path, Refusal, Representation, ResourceType, StatusCode, Timestamp, TreeView, Value,
+    Body, Path, Refusal, Representation, ResourceType, StatusCode, Timestamp, TreeView, Value,
     key::Key,
+    onem2m::{event::EventKind, extra, view},
     readings::NewReadings,
     record::{Instance, Record, instance_id, instance_sequence},
     repetition, represent,
@@ -47,6 +48,11 @@ pub(super) fn create_instance<V: TreeView>(
         }
         if writer.tree().pointer(&Key::instance_id(container, id))?.is_some() {
             return Ok(Err(conflict(id)));
+        }
+        if representation.get(extra::TYPE).is_some()
+            && let Err(refusal) = name::check_siblings(writer, &container.child(INSTANCES).child(id))?
+        {
+            return Ok(Err(refusal));
         }
     }
     let instance_name = id.map_or(InstanceName::ByContainer, InstanceName::Chosen);
@@ -112,12 +118,18 @@ pub(super) fn add<V: TreeView>(
         span,
         behind: measured::place(&mut state, span, created),
         is_retained: readings.is_some_and(|readings| readings.is_retained),
+        extras: extra::of(representation).filter(|(name, _)| *name != extra::TYPE).cloned().collect(),
     };
 
     let due_before = instances::due(writer, container, &state, &limits)?;
     let with_content = readings.is_none_or(|readings| !readings.once);
-    let answer =
+    let mut answer =
         represent::stored_instance(writer.scl, container, &instance, StatusCode::Created, with_content);
+    if !instance.extras.is_empty() || representation.get(extra::TYPE).is_some() {
+        answer.body = Body::Representation(view::of_instance(writer.scl, container, &instance));
+    }
+    let event_view =
+        (resource.subscriptions > 0).then(|| view::of_instance(writer.scl, container, &instance));
     let notified_instance = (state.subscriptions > 0).then(|| instance.clone());
     writer.put_instance(container, instance);
     state.next = sequence + 1;
@@ -135,6 +147,9 @@ pub(super) fn add<V: TreeView>(
 
     if let Some(instance) = notified_instance {
         subscription::notify(writer, &container.child(INSTANCES), ResourceChange::Instance(&instance))?;
+    }
+    if let Some(view) = event_view {
+        event::tell_all(writer, container, EventKind::ChildCreated, &view, &[])?;
     }
     Ok(Ok(answer))
 }

@@ -21,7 +21,7 @@ pub(super) fn defer<V: TreeView>(
     entity: &Entity,
     deferral: &Deferral,
 ) -> Answer<V> {
-    let Deferral { place, request, digest, contact, media, lifetime_ms, keep_until, storing, limits } =
+    let Deferral { place, request, digest, contact, media, lifetime_ms, keep_until, storing, limits, note } =
         deferral;
     if let Some(record) = deferred::find(&writer.staged, place)? {
         // The answer, if there is one by now, is returned to the next repetition: here it would have another encoding.
@@ -60,6 +60,7 @@ pub(super) fn defer<V: TreeView>(
         octets,
         answer: None,
         expires: None,
+        note: note.clone(),
     };
     if let Some(forwarding) = &accepted.forwarding {
         let lane = Key::lane(place, &forwarding.target, forwarding.rcat, number);

@@ -4,13 +4,14 @@ use super::{
     Answer, Effect, announcement, collection, create, dependent,
     instances::{self, Limits},
     online,
-    subscription::{self, ResourceChange},
-    writer::{INSTANCES, Writer, instances_of},
+    subscription::{self, ResourceChange, event},
+    writer::{INSTANCES, Writer, expiry, instances_of},
 };
 use crate::{
     Path, Refusal, ResourceType, ResponsePrimitive, StatusCode, SubtreeRoot, TreeView, channel, conditions,
     index,
     key::{Key, Range},
+    onem2m::{event::EventKind, view},
     primitive::Conditions,
     record::{Record, Resource},
     represent,
@@ -47,7 +48,7 @@ pub(super) fn delete<V: TreeView>(
     }
 }
 
-fn delete_instance<V: TreeView>(
+pub(super) fn delete_instance<V: TreeView>(
     writer: &mut Writer<'_, V>,
     container: &Path,
     id: &str,
@@ -72,6 +73,10 @@ fn delete_instance<V: TreeView>(
     state.change(writer.at);
     writer.put_instances(container, state);
     subscription::notify(writer, &container.child(INSTANCES), ResourceChange::Changed)?;
+    if resource.subscriptions > 0 {
+        let view = view::of_instance(writer.scl, container, &instance);
+        event::tell_all(writer, container, EventKind::ChildDeleted, &view, &[])?;
+    }
     Ok(Ok(ResponsePrimitive::status(StatusCode::Ok)))
 }
 
@@ -79,6 +84,7 @@ fn delete_instance<V: TreeView>(
 /// STATUS_DELETED; the queues outlive their subscriptions until they are acknowledged.
 pub(super) fn remove<V: TreeView>(writer: &mut Writer<'_, V>, resource: &Resource) -> Result<(), V::Error> {
     let path = &resource.path;
+    event::child(writer, EventKind::ChildDeleted, resource)?;
     let mut keys = Vec::new();
     let mut resources = vec![resource.clone()];
     let mut corrupt = None;
@@ -90,10 +96,11 @@ pub(super) fn remove<V: TreeView>(writer: &mut Writer<'_, V>, resource: &Resourc
                     keys.push(Key { space: range.space, bytes: key.to_vec() });
                 }
                 Record::Instance(instance) => {
-                    if !instance.search_strings.is_empty()
+                    if !(instance.search_strings.is_empty() && instance.extras.is_empty())
                         && let Some(container) = Key::container(key)
                     {
                         keys.extend(index::of_instance(&container, &instance));
+                        keys.extend(expiry(&container, &instance).map(|(at, path)| Key::due(at, &path)));
                     }
                     keys.push(Key { space: range.space, bytes: key.to_vec() });
                 }
@@ -137,8 +144,8 @@ pub(super) fn remove<V: TreeView>(writer: &mut Writer<'_, V>, resource: &Resourc
         online::refresh(writer, &m2m_pocs)?;
     }
     match (path.subtree(), path.parent()) {
-        (SubtreeRoot::Named { collection, name }, _) if path.segments().len() == 2 => {
-            collection::member_changed(writer, collection, &name, false)
+        (SubtreeRoot::Named { collection, .. }, _) if path.segments().len() == 2 => {
+            collection::member_changed(writer, collection, resource, false)
         }
         (_, Some(parent)) => create::member_changed(writer, &parent),
         (_, None) => Ok(()),

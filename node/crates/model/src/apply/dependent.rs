@@ -6,6 +6,7 @@ use crate::{
     Path, ResourceType, ResponsePrimitive, StatusCode, TreeView,
     dependent::{self, Dependent},
     key::{Key, Range},
+    onem2m::extra,
     outbox::Message,
     record::Resource,
 };
@@ -59,7 +60,7 @@ pub(super) fn tell_all<V: TreeView>(
 /// Returns the attributes that decide who may read what an accessRight governs.
 fn decisive_attributes(of: ResourceType) -> &'static [&'static str] {
     match of {
-        ResourceType::AccessRight => &["permissions", "selfPermissions"],
+        ResourceType::AccessRight => &["permissions", "selfPermissions", extra::RULES, extra::SELF_RULES],
         ResourceType::Group => &["members"],
         ResourceType::Scl => &["link"],
         _ => &[],

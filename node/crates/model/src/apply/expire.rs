@@ -11,6 +11,8 @@ use super::{
 use crate::{
     Path, ResourceType, ResponsePrimitive, StatusCode, Timestamp, TreeView,
     key::{Key, Range},
+    onem2m::address,
+    primitive::Conditions,
     record::Record,
 };
 use std::ops::ControlFlow;
@@ -105,6 +107,10 @@ fn expire_one<V: TreeView>(writer: &mut Writer<'_, V>, at: Timestamp, path: &Pat
         }
         _ => {
             writer.staged.delete(Key::due(at, path));
+            // Only an instance that has a time of its own has an entry, which goes with it.
+            if let Some((container, id)) = address::in_container(path) {
+                delete::delete_instance(writer, &container, id, &Conditions::default())?.ok();
+            }
             Ok(())
         }
     }

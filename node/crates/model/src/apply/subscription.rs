@@ -9,6 +9,8 @@
 //!   a full notify in one entry.
 //! - A subscription that still reaches `ENTRIES_MAX` entries ends, with one last entry that says so.
 
+pub(super) mod event;
+
 use super::{
     Answer, Effect, queue,
     resource_change::{NotifyDecision, notify_decision},
@@ -17,6 +19,7 @@ use super::{
 use crate::{
     Path, ResourceType, ResponsePrimitive, StatusCode, Timestamp, TreeView, admit, aggregation,
     key::{Key, Term},
+    onem2m::event::{EventKind, is_queue, is_subscription},
     outbox::{self, COPIES_MAX, ENTRIES_MAX, Message, Notification, STATES_MAX},
     record::{Record, Resource},
     tree::Tree,
@@ -53,7 +56,7 @@ pub(super) fn begin<V: TreeView>(
 ) -> Result<(), V::Error> {
     let Some(path) = watched_path(&subscription.path) else { return Ok(()) };
     writer.count_subscription(&path, true)?;
-    if let Some(key) = right_entry(&writer.tree(), &subscription.path)? {
+    for key in right_entries(&writer.tree(), &subscription.path)? {
         writer.staged.put(key, Record::Pointer(0));
         writer.effect(Effect::SubscriptionGoverned(subscription.path.clone()));
     }
@@ -83,7 +86,15 @@ pub(super) fn end<V: TreeView>(
     if let Some(watched) = watched_path(path) {
         writer.count_subscription(&watched, false)?;
     }
+    // Only a DELETE is an event: a change must not end, by way of another subscription, one that it is still telling.
+    if last.is_none() {
+        event::child(writer, EventKind::ChildDeleted, subscription)?;
+    }
     match last {
+        _ if is_subscription(&subscription.representation) => {
+            forget_right(writer, path)?;
+            event::farewell(writer, subscription, last)
+        }
         // The subscriber may no longer read the waiting notifies.
         Some(status @ StatusCode::PermissionDenied) => {
             queue::remove_until(writer, path, u64::MAX)?;
@@ -98,12 +109,12 @@ pub(super) fn end<V: TreeView>(
 }
 
 fn forget_right<V: TreeView>(writer: &mut Writer<'_, V>, subscription: &Path) -> Result<(), V::Error> {
-    for key in [
-        right_entry(&writer.before(), subscription)?,
+    for keys in [
+        right_entries(&writer.before(), subscription)?,
         // The subscription may have been created by this very command.
-        right_entry(&writer.tree(), subscription)?,
+        right_entries(&writer.tree(), subscription)?,
     ] {
-        key.into_iter().for_each(|key| writer.staged.delete(key));
+        keys.into_iter().for_each(|key| writer.staged.delete(key));
     }
     Ok(())
 }
@@ -122,7 +133,7 @@ pub(super) fn governed_anew<V: TreeView>(writer: &mut Writer<'_, V>, path: &Path
         }
         for subscription in writer.tree().children(&watched.child(SUBSCRIPTIONS))? {
             forget_right(writer, &subscription.path)?;
-            if let Some(key) = right_entry(&writer.tree(), &subscription.path)? {
+            for key in right_entries(&writer.tree(), &subscription.path)? {
                 writer.staged.put(key, Record::Pointer(0));
             }
             writer.effect(Effect::SubscriptionGoverned(subscription.path));
@@ -131,15 +142,14 @@ pub(super) fn governed_anew<V: TreeView>(writer: &mut Writer<'_, V>, path: &Path
     Ok(())
 }
 
-/// Returns the entry of a subscription under the accessRight that governs the watched resource; `None` if no
-/// accessRight does.
-fn right_entry<V: TreeView>(tree: &Tree<'_, V>, subscription: &Path) -> Result<Option<Key>, V::Error> {
+/// Returns the entries of a subscription under the accessRights that govern the watched resource.
+fn right_entries<V: TreeView>(tree: &Tree<'_, V>, subscription: &Path) -> Result<Vec<Key>, V::Error> {
     // `<watched>/subscriptions/<s>`
     let Some(watched) = subscription.parent().and_then(|collection| collection.parent()) else {
-        return Ok(None);
+        return Ok(Vec::new());
     };
-    let right = admit::right_over(tree, &watched)?;
-    Ok(right.map(|right| Key::index(Term::Governs(&right), subscription)))
+    let rights = admit::rights_over(tree, &watched)?;
+    Ok(rights.iter().map(|right| Key::index(Term::Governs(right), subscription)).collect())
 }
 
 /// Queues the final notify. The queue has room for one entry above `ENTRIES_MAX`; if subscriptions are repeatedly
@@ -150,6 +160,9 @@ pub(super) fn farewell<V: TreeView>(
     status: StatusCode,
 ) -> Result<(), V::Error> {
     forget_right(writer, &subscription.path)?;
+    if is_subscription(&subscription.representation) {
+        return event::farewell(writer, subscription, Some(status));
+    }
     if waiting::has(&writer.staged, &subscription.path, ENTRIES_MAX + 1)? {
         return Ok(());
     }
@@ -168,7 +181,9 @@ pub(super) fn end_subscription<V: TreeView>(
     path: &Path,
     last: Option<StatusCode>,
 ) -> Answer<V> {
-    if let Some(subscription) = writer.tree().resource(path)?
+    if is_queue(path) {
+        event::give_up(writer, path)?;
+    } else if let Some(subscription) = writer.tree().resource(path)?
         && subscription.representation.resource_type == ResourceType::Subscription
     {
         end(writer, &subscription, last)?;
@@ -182,6 +197,9 @@ fn tell<V: TreeView>(
     subscription: &Resource,
     news: ResourceChange<'_>,
 ) -> Result<(), V::Error> {
+    if is_subscription(&subscription.representation) {
+        return Ok(());
+    }
     match notify_decision(writer, watched, subscription, news)? {
         NotifyDecision::Nothing => Ok(()),
         NotifyDecision::Over(status) => end(writer, subscription, Some(status)),

@@ -4,11 +4,12 @@ use super::{
     Answer, Effect, announcement, dependent,
     instances::{self, Limits},
     online,
-    subscription::{self, ResourceChange},
+    subscription::{self, ResourceChange, event},
     writer::{INSTANCES, Writer},
 };
 use crate::{
     Path, Refusal, Representation, ResourceType, ResponsePrimitive, TreeView, Value, conditions,
+    onem2m::{extra, policy},
     partial::{self, Edit},
     primitive::{Body, Conditions},
     record::Resource,
@@ -163,16 +164,44 @@ pub(super) fn addressed_resource<V: TreeView>(
     conditions: &Conditions,
 ) -> Result<Result<Resource, Refusal>, V::Error> {
     let Some(resource) = writer.tree().resource(path)? else { return Ok(Err(Refusal::not_found())) };
+    if policy::has_hidden_rules(writer.scl, &resource.representation) {
+        let why = "this accessRight has rules that ETSI M2M cannot express; change it by oneM2M";
+        return Ok(Err(Refusal::new(StatusCode::Forbidden, why)));
+    }
     let modified = resource.representation.datetime("lastModifiedTime");
     let check = conditions::for_write(conditions, &represent::etag(&resource), modified);
     Ok(check.map(|()| resource))
 }
 
-/// Writes the changed resource and everything that follows from the change.
+/// Attributes of ETSI M2M, and the extras that say the same in more detail.
+const DETAILS: [(&str, &[&str]); 5] = [
+    ("accessRightID", &[extra::POLICIES]),
+    ("membersContentAccessRightID", &[extra::MEMBER_POLICIES]),
+    ("permissions", &["pv", extra::RULES]),
+    ("selfPermissions", &["pvs", extra::SELF_RULES]),
+    ("aPoC", &["poa", "rr"]),
+];
+
+/// Writes a resource that ETSI M2M has changed. A new value replaces what oneM2M has said about the same.
 pub(super) fn write<V: TreeView>(
     writer: &mut Writer<'_, V>,
     before: &Resource,
     after: &mut Resource,
+) -> Result<(), V::Error> {
+    for (name, details) in DETAILS {
+        if before.representation.get(name) != after.representation.get(name) {
+            after.representation.attributes.retain(|(name, _)| !details.contains(name));
+        }
+    }
+    write_named(writer, before, after, &[])
+}
+
+/// Writes the changed resource and everything that follows from the change. `named`: see [`event::updated`].
+pub(super) fn write_named<V: TreeView>(
+    writer: &mut Writer<'_, V>,
+    before: &Resource,
+    after: &mut Resource,
+    named: &[&str],
 ) -> Result<(), V::Error> {
     let path = &before.path;
     writer.touch(after);
@@ -187,11 +216,12 @@ pub(super) fn write<V: TreeView>(
     }
     dependent::tell_all(writer, Some(before), Some(after))?;
     announcement::handle_change(writer, Some(before), after)?;
-    let right = |resource: &Resource| resource.representation.text("accessRightID").map(str::to_owned);
-    if right(before) != right(after) {
+    let is_changed = |name: &str| before.representation.get(name) != after.representation.get(name);
+    if is_changed("accessRightID") || is_changed(extra::POLICIES) {
         subscription::governed_anew(writer, path)?;
     }
-    subscription::notify(writer, path, ResourceChange::Changed)
+    subscription::notify(writer, path, ResourceChange::Changed)?;
+    event::updated(writer, (before, after), named)
 }
 
 /// Evicts the instances that exceed a container's new limits.

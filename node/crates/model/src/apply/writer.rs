@@ -6,6 +6,7 @@ use crate::{
     Value, index,
     key::Key,
     late,
+    onem2m::extra,
     primitive::Body,
     record::{Instance, InstancesState, Record, Resource, instance_sequence},
     represent,
@@ -22,6 +23,8 @@ pub(super) struct Writer<'a, V> {
     pub(super) hops: u32,
     /// The trace context of the command.
     pub(super) trace: Option<Trace>,
+    /// See [`Operation::NamingMembers`](crate::Operation::NamingMembers).
+    pub(super) names_members: bool,
     pub(super) staged: WriteSet<'a, V>,
     effects: BTreeSet<Effect>,
 }
@@ -71,6 +74,7 @@ impl InstanceRemoval {
             indexed: index::of_instance(container, instance)
                 .into_iter()
                 .chain(late::entry(container, instance).map(|(key, _)| key))
+                .chain(expiry(container, instance).map(|(at, path)| Key::due(at, &path)))
                 .collect(),
         }
     }
@@ -79,7 +83,15 @@ impl InstanceRemoval {
 impl<'a, V: TreeView> Writer<'a, V> {
     pub(super) fn new(view: &'a V, scl: &'a Scl, at: Timestamp, command: &Command) -> Writer<'a, V> {
         let Command { hops, trace, .. } = *command;
-        Writer { scl, at, hops, trace, staged: WriteSet::new(view), effects: BTreeSet::new() }
+        Writer {
+            scl,
+            at,
+            hops,
+            trace,
+            names_members: false,
+            staged: WriteSet::new(view),
+            effects: BTreeSet::new(),
+        }
     }
 
     /// Returns the tree including the staged changes.
@@ -119,6 +131,9 @@ impl<'a, V: TreeView> Writer<'a, V> {
         }
         if let Some((key, record)) = late::entry(container, &instance) {
             self.staged.put_new(key, record);
+        }
+        if let Some((at, path)) = expiry(container, &instance) {
+            self.rearm(&path, None, Some(at));
         }
         self.staged.put_new(Key::instance(container, instance.sequence), Record::Instance(instance));
     }
@@ -220,6 +235,16 @@ impl<'a, V: TreeView> Writer<'a, V> {
     pub(super) fn change_count(&self) -> usize {
         self.staged.len()
     }
+}
+
+/// Returns the time at which an instance expires, if oneM2M has given it one of its own, and its path.
+pub(super) fn expiry(container: &Path, instance: &Instance) -> Option<(Timestamp, Path)> {
+    instance.extras.iter().find_map(|(name, value)| match value {
+        Value::Datetime(at) if *name == extra::EXPIRY => {
+            Some((*at, container.child(INSTANCES).child(instance.id.as_str())))
+        }
+        _ => None,
+    })
 }
 
 /// Returns the container whose contentInstances this path addresses.

@@ -6,14 +6,21 @@ pub use crate::renamed::access::*;
 use crate::{
     Entity, Path, Refusal, Representation, ResourceType, Scl, StatusCode, Uri, Value, announce,
     entity::{canonical, is_absolute, normal},
-    group, route,
+    group,
+    onem2m::{
+        extra,
+        policy::{self, Circumstances},
+    },
+    route,
     value::Struct,
 };
 use std::{borrow::Cow, collections::BTreeSet, convert::Infallible, sync::Arc};
 
 mod explain;
+mod rules;
 
 pub use explain::explain;
+pub use rules::Privileges;
 
 /// Maximum number of look-ups of permission holders in one decision; holders beyond them grant nothing.
 pub const HOLDERS_MAX: usize = 16;
@@ -27,6 +34,8 @@ pub enum Flag {
     Discover,
     Delete,
     Create,
+    /// To send an application a notification by oneM2M. A permission gives it by having all five flags.
+    Notify,
 }
 
 impl Flag {
@@ -38,6 +47,7 @@ impl Flag {
             Flag::Discover => "DISCOVER",
             Flag::Delete => "DELETE",
             Flag::Create => "CREATE",
+            Flag::Notify => "NOTIFY",
         }
     }
 }
@@ -50,6 +60,15 @@ pub enum GoverningRight {
         /// As stored in accessRightID.
         uri: String,
         /// Applies if that accessRight is not found.
+        otherwise: DefaultRight,
+    },
+    /// The policies that oneM2M has given a resource; one of them is enough. They are looked up like holders.
+    Policies {
+        /// Their addresses.
+        uris: Vec<String>,
+        /// The half of each that decides.
+        privileges: Privileges,
+        /// Applies if none of them is found.
         otherwise: DefaultRight,
     },
     /// selfPermissions of an accessRight (the representation is that accessRight).
@@ -125,6 +144,16 @@ impl GoverningRight {
         self
     }
 
+    /// Returns the URIs of all accessRights that decide.
+    pub fn access_right_uris(&self) -> &[String] {
+        match self {
+            GoverningRight::AccessRight { uri, .. } => std::slice::from_ref(uri),
+            GoverningRight::Policies { uris, .. } => uris,
+            GoverningRight::Creator { otherwise, .. } => otherwise.access_right_uris(),
+            _ => &[],
+        }
+    }
+
     /// Returns the URI of the accessRight that must be looked up before `decide`.
     pub fn access_right_uri(&self) -> Option<&str> {
         match self {
@@ -159,9 +188,15 @@ pub fn holders_here(scl: &Scl, access_right: &Representation) -> BTreeSet<Path> 
         Value::Struct(list) => Some(list),
         _ => None,
     });
-    let permissions = lists.flat_map(|list| structs(list, "permission"));
+    let permissions = lists.flat_map(|list| list.structs("permission"));
     let holders = permissions.flat_map(holder_refs).filter(|holder| collection_of(holder).is_some());
-    holders.filter_map(|holder| scl.local_path(holder)).collect()
+    let rules =
+        [extra::RULES, extra::SELF_RULES].into_iter().filter_map(|name| policy::read(access_right, name));
+    let rules: Vec<_> = rules.flatten().collect();
+    let groups = rules.iter().flat_map(|rule| rule.groups(scl));
+    let mut paths: BTreeSet<Path> = groups.filter_map(|group| scl.local_path(group)).collect();
+    paths.extend(holders.filter_map(|holder| scl.local_path(holder)));
+    paths
 }
 
 /// Returns true if an entity may know that a resource exists (docs/standard/sources.md D-26). DISCOVER is enough, and
@@ -177,10 +212,7 @@ pub fn is_visible<E>(
     entity: &Entity,
     find: HolderResolver<'_, E>,
 ) -> Result<bool, E> {
-    Ok(match decide_with(scl, governing, resolved, entity, Flag::Discover, find)? {
-        Ok(()) => true,
-        Err(refusal) => refusal.status == StatusCode::PermissionDenied,
-    })
+    Ok(judge(scl, governing, resolved, entity, Flag::Discover, find)?.tells_of_it())
 }
 
 /// Decides, and has `find` look up the holders. An error of `find` ends the decision; the caller fetches the missing
@@ -211,11 +243,27 @@ pub fn judge<'a, E>(
     flag: Flag,
     find: HolderResolver<'_, E>,
 ) -> Result<Decision<'a>, E> {
+    judge_in(scl, governing, resolved, (entity, &Circumstances::default()), flag, find)
+}
+
+/// Decides like [`judge`] about a request in these circumstances. Without them no rule with conditions holds.
+///
+/// # Errors
+/// Those of `find`.
+pub fn judge_in<'a, E>(
+    scl: &Scl,
+    governing: &'a GoverningRight,
+    resolved: Option<&'a Representation>,
+    (entity, circumstances): (&Entity, &Circumstances),
+    flag: Flag,
+    find: HolderResolver<'_, E>,
+) -> Result<Decision<'a>, E> {
     let entity = canonical_entity(scl, &entity.0);
     if entity == scl.base {
         return Ok(Decision::granted(DecisionReason::Scl));
     }
-    RightsCheck { scl, entity: &entity, find, lookups_left: HOLDERS_MAX }.decide(governing, resolved, flag)
+    RightsCheck { scl, entity: &entity, circumstances, find, lookups_left: HOLDERS_MAX }
+        .decide(governing, resolved, flag)
 }
 
 /// A decision and its reason.
@@ -244,6 +292,12 @@ pub enum DecisionReason<'a> {
     Permission(&'a Struct, Holder<'a>),
     /// The entity holds no permission.
     NoHolder,
+    /// A rule of oneM2M allows it: its number, from 1.
+    Rule(usize),
+    /// The policy at this address allows it.
+    Policy(&'a str),
+    /// No rule of oneM2M allows it.
+    NoRule,
 }
 
 /// The field of permissionHolders that matches an entity.
@@ -262,6 +316,11 @@ pub enum Holder<'a> {
 }
 
 impl<'a> Decision<'a> {
+    /// Returns true if the entity may know that the resource exists: see [`is_visible`].
+    pub fn tells_of_it(&self) -> bool {
+        self.outcome.as_ref().err().is_none_or(|refusal| refusal.status == StatusCode::PermissionDenied)
+    }
+
     fn granted(because: DecisionReason<'a>) -> Decision<'a> {
         Decision { outcome: Ok(()), because }
     }
@@ -289,6 +348,7 @@ pub type HolderResolver<'a, E> =
 struct RightsCheck<'a, E> {
     scl: &'a Scl,
     entity: &'a str,
+    circumstances: &'a Circumstances,
     find: HolderResolver<'a, E>,
     lookups_left: usize,
 }
@@ -304,11 +364,14 @@ impl<E> RightsCheck<'_, E> {
             GoverningRight::Everybody => Ok(Decision::granted(DecisionReason::Everybody)),
             GoverningRight::Default(right) => Ok(by_default(self.scl, right, self.entity)),
             GoverningRight::SelfPermissions(access_right) => {
-                self.by_permissions(access_right.get("selfPermissions"), flag)
+                self.by_right(access_right, Privileges::OverItself, flag)
+            }
+            GoverningRight::Policies { uris, privileges, otherwise } => {
+                self.by_policies(uris, (*privileges, otherwise), flag)
             }
             // Anything that is not an accessRight counts as not found.
             GoverningRight::AccessRight { otherwise, .. } => match resolved.filter(|right| is_right(right)) {
-                Some(access_right) => self.by_permissions(access_right.get("permissions"), flag),
+                Some(access_right) => self.by_right(access_right, Privileges::OverOthers, flag),
                 None => Ok(by_default(self.scl, otherwise, self.entity)),
             },
             GoverningRight::Creator { creator, otherwise } => {
@@ -331,14 +394,18 @@ impl<E> RightsCheck<'_, E> {
         };
         let mut denial_reason = None;
         let mut open: Vec<(&Struct, bool)> = Vec::new();
-        for permission in structs(permissions, "permission") {
-            let flags = || structs(permission, "permissionFlags").flat_map(|flags| texts(flags, "flag"));
+        for permission in permissions.structs("permission") {
+            let flags = || permission.structs("permissionFlags").flat_map(|flags| flags.texts("flag"));
             // A permission without flags grants nothing, not even to know that the resource exists.
             if flags().next().is_none() {
                 continue;
             }
-            let gives = flags().any(|flag_name| flag_name == flag.name());
-            let mut holders = structs(permission, "permissionHolders");
+            let has = |name| flags().any(|own| own == name);
+            let gives = match flag {
+                Flag::Notify => policy::OPERATIONS.iter().all(|(name, _)| has(*name)),
+                flag => has(flag.name()),
+            };
+            let mut holders = permission.structs("permissionHolders");
             match holders.find_map(|holders| held_by(self.scl, holders, self.entity)) {
                 Some(holder) if gives => {
                     return Ok(Decision::granted(DecisionReason::Permission(permission, holder)));
@@ -456,9 +523,10 @@ fn covers(base: &str, entity: &str) -> bool {
 }
 
 fn holder_refs(permission: &Struct) -> impl Iterator<Item = &str> {
-    structs(permission, "permissionHolders")
-        .flat_map(|holders| structs(holders, "holderRefs"))
-        .flat_map(|refs| texts(refs, "holderRef"))
+    permission
+        .structs("permissionHolders")
+        .flat_map(|holders| holders.structs("holderRefs"))
+        .flat_map(|refs| refs.texts("holderRef"))
 }
 
 fn by_default(scl: &Scl, right: &DefaultRight, entity: &str) -> Decision<'static> {
@@ -480,7 +548,7 @@ fn held_by<'a>(scl: &Scl, holders: &'a Struct, entity: &str) -> Option<Holder<'a
     if holders.get("all").is_some() {
         return Some(Holder::All);
     }
-    let mut refs = structs(holders, "holderRefs").flat_map(|refs| texts(refs, "holderRef"));
+    let mut refs = holders.structs("holderRefs").flat_map(|refs| refs.texts("holderRef"));
     if let Some(holder) = refs.find(|holder| covers(&canonical_entity(scl, holder), entity)) {
         return Some(Holder::Ref(holder));
     }
@@ -490,7 +558,7 @@ fn held_by<'a>(scl: &Scl, holders: &'a Struct, entity: &str) -> Option<Holder<'a
     if listed("sclIDs", registered_as(scl, entity, "scls")) {
         return Some(Holder::SclId);
     }
-    let mut domains = structs(holders, "domains").flat_map(|domains| texts(domains, "domain"));
+    let mut domains = holders.structs("domains").flat_map(|domains| domains.texts("domain"));
     domains.find(|domain| is_in_domain(scl, domain, entity)).map(Holder::Domain)
 }
 
@@ -569,20 +637,6 @@ fn reference(scl: &Scl, uri: &str) -> String {
 
 fn denied() -> Refusal {
     Refusal::new(StatusCode::PermissionDenied, "")
-}
-
-fn structs<'a>(outer: &'a Struct, field: &'a str) -> impl Iterator<Item = &'a Struct> {
-    outer.all(field).filter_map(|value| match value {
-        Value::Struct(inner) => Some(inner),
-        _ => None,
-    })
-}
-
-fn texts<'a>(outer: &'a Struct, field: &'a str) -> impl Iterator<Item = &'a str> {
-    outer.all(field).filter_map(|value| match value {
-        Value::Text(text) => Some(text.as_str()),
-        _ => None,
-    })
 }
 
 #[cfg(test)]

@@ -4,9 +4,9 @@
 pub use crate::renamed::admit::*;
 
 use crate::{
-    Body, Entity, Method, Path, Refusal, RequestPrimitive, ResourceType, ResponsePrimitive, Scl, StatusCode,
-    SubtreeRoot, TreeView,
-    access::{DefaultRight, Flag, GoverningRight},
+    Body, Entity, Method, Path, Refusal, Representation, RequestPrimitive, ResourceType, ResponsePrimitive,
+    Scl, StatusCode, SubtreeRoot, TreeView,
+    access::{DefaultRight, Flag, GoverningRight, Privileges},
     aggregation,
     apoc::{self, MatchDepth},
     channel,
@@ -14,6 +14,8 @@ use crate::{
     group::MEMBERS_CONTENT,
     index,
     key::Key,
+    onem2m::extra,
+    onem2m_request::Purpose,
     readings::READINGS,
     record::{self, InstancesState, Resource},
     tables::{MethodSupport, TypeDef},
@@ -131,7 +133,7 @@ pub fn by_apoc<V: TreeView>(
     let governing = match opened.access_right {
         Some(uri) => GoverningRight::AccessRight {
             uri,
-            otherwise: default_right(&tree, application, ResourceType::Application)?,
+            otherwise: default_right(&tree, application, &resource.representation)?,
         },
         None => governing(&tree, application)?,
     };
@@ -212,6 +214,7 @@ fn admission<V: TreeView>(
     let flag = match (&target, request.method) {
         // Creating or deleting an entry of an attribute changes the resource that has the attribute.
         (Target::Attribute { .. }, Method::Create | Method::Delete) => Flag::Write,
+        _ if request.purpose() == Some(Purpose::Contact) => Flag::Notify,
         (_, method) => flag(method, resource_type),
     };
     if let Target::Apoc { .. } = target {
@@ -220,8 +223,20 @@ fn admission<V: TreeView>(
     }
     if let Target::Contact { .. } = target {
         // Anyone who knows the contact may notify it: its owner handed it out, like a contact outside of this SCL
-        // (decision 15).
-        return Ok(Admission { target, governing: GoverningRight::Everybody, flag });
+        // (decision 15). That of a polling channel is not handed out: the edge checks who may notify its application.
+        let is_polling =
+            tree.resource(&path)?.is_some_and(|channel| channel.representation.get(extra::TYPE).is_some());
+        let governing = if is_polling { nobody() } else { GoverningRight::Everybody };
+        return Ok(Admission { target, governing, flag });
+    }
+    if changes_policies(request, &target)
+        && let Some(resource) = tree.resource(&path)?
+        && let uris @ [_, ..] = policies(&resource.representation, extra::POLICIES).as_slice()
+    {
+        let otherwise = default_right(tree, &path, &resource.representation)?;
+        let governing =
+            GoverningRight::Policies { uris: uris.to_vec(), privileges: Privileges::OverItself, otherwise };
+        return Ok(Admission { target, governing, flag });
     }
     let governing = if request.method == Method::Create && path.root_collection().is_some() {
         // The collection's own record is in sclBase's shard; this is the shard of the new child.
@@ -238,6 +253,41 @@ fn admission<V: TreeView>(
         }
     };
     Ok(Admission { target, governing, flag })
+}
+
+/// Returns true if a request changes the policies of a resource and nothing else.
+fn changes_policies(request: &RequestPrimitive, target: &Target) -> bool {
+    match (target, &request.body) {
+        (Target::Attribute { attribute, .. }, _) => {
+            *attribute == "accessRightID" && request.method != Method::Retrieve
+        }
+        (_, Body::Representation(changes)) => {
+            request.method == Method::Update && changes.get(extra::POLICIES).is_some()
+        }
+        _ => false,
+    }
+}
+
+/// Returns the addresses of the policies that oneM2M has given a resource under this name.
+fn policies(resource: &Representation, name: &str) -> Vec<String> {
+    extra::references(resource, name).iter().map(|policy| policy.uri.clone()).collect()
+}
+
+/// Returns the right that an attribute of a resource names, with the further policies in the extra `list`.
+fn named_right(
+    resource: &Representation,
+    (attribute, list): (&str, &str),
+    otherwise: DefaultRight,
+) -> GoverningRight {
+    match resource.text(attribute) {
+        Some(_) if extra::references(resource, list).len() > 1 => GoverningRight::Policies {
+            uris: policies(resource, list),
+            privileges: Privileges::OverOthers,
+            otherwise,
+        },
+        Some(uri) => GoverningRight::AccessRight { uri: uri.to_owned(), otherwise },
+        None => GoverningRight::Default(otherwise),
+    }
 }
 
 /// Returns the type stored at a path: a resource, a collection or contentInstances.
@@ -269,32 +319,32 @@ pub fn governing<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Governi
             creator: Entity(resource.creator),
             otherwise: Box::new(governing(tree, &collection)?),
         }),
-        (resource_type, _) => {
-            let otherwise = default_right(tree, path, resource_type)?;
-            Ok(match resource.representation.text("accessRightID") {
-                Some(uri) => GoverningRight::AccessRight { uri: uri.to_owned(), otherwise },
-                None => GoverningRight::Default(otherwise),
-            })
+        _ => {
+            let otherwise = default_right(tree, path, &resource.representation)?;
+            Ok(named_right(&resource.representation, ("accessRightID", extra::POLICIES), otherwise))
         }
     }
 }
 
 /// Returns the name, as in the index, of the accessRight that governs a stored resource; `None` if none does.
 pub fn right_over<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Option<String>, V::Error> {
+    Ok(rights_over(tree, path)?.into_iter().next())
+}
+
+/// Like [`right_over`], with the further policies that oneM2M has given the resource.
+pub fn rights_over<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Vec<String>, V::Error> {
     Ok(match governing(tree, path)? {
-        GoverningRight::SelfPermissions(_) => Some(path.to_string()),
-        governing => governing.access_right_uri().map(|uri| index::right(tree.scl, uri)),
+        GoverningRight::SelfPermissions(_) => vec![path.to_string()],
+        governing => governing.access_right_uris().iter().map(|uri| index::right(tree.scl, uri)).collect(),
     })
 }
 
 /// Returns the right for fan-outs: membersContentAccessRightID if the group has one, else its accessRightID.
 fn members_content<V: TreeView>(tree: &Tree<'_, V>, group: &Path) -> Result<GoverningRight, V::Error> {
     let own = tree.resource(group)?.map(|group| group.representation);
-    match own.as_ref().and_then(|own| own.text("membersContentAccessRightID")) {
-        Some(uri) => {
-            let otherwise = default_right(tree, group, ResourceType::Group)?;
-            Ok(GoverningRight::AccessRight { uri: uri.to_owned(), otherwise })
-        }
+    let names = ("membersContentAccessRightID", extra::MEMBER_POLICIES);
+    match own.filter(|own| own.get(names.0).is_some()) {
+        Some(own) => Ok(named_right(&own, names, default_right(tree, group, &own)?)),
         None => governing(tree, group),
     }
 }
@@ -303,10 +353,12 @@ fn members_content<V: TreeView>(tree: &Tree<'_, V>, group: &Path) -> Result<Gove
 fn default_right<V: TreeView>(
     tree: &Tree<'_, V>,
     path: &Path,
-    resource_type: ResourceType,
+    resource: &Representation,
 ) -> Result<DefaultRight, V::Error> {
-    let announcer = if resource_type.is_announcement() { announcer(tree, path)? } else { None };
-    Ok(DefaultRight { owners: owners(tree, path)?, announcer })
+    let announcer = if resource.resource_type.is_announcement() { announcer(tree, path)? } else { None };
+    let mut owners = owners(tree, path)?;
+    owners.extend(resource.text(extra::OWNER).map(|creator| Entity(creator.to_owned())));
+    Ok(DefaultRight { owners, announcer })
 }
 
 /// Returns the sclBase of the SCL whose scl resource is above the path. Never this SCL: its applications do not

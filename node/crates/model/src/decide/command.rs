@@ -9,6 +9,7 @@ use crate::{
     dependent::Dependent,
     group::VerifiedMembers,
     links,
+    onem2m::claim,
     partial::Edit,
     path::{ShardId, Slot, SubtreeRoot},
     primitive::{Conditions, NotifyMedia},
@@ -216,6 +217,40 @@ pub enum Operation {
         /// The id of the SCL.
         scl: String,
     },
+    /// UPDATE by oneM2M. This and the next four operations need the feature `onem2m`.
+    Patch {
+        /// Addressed resource.
+        path: Path,
+        /// The attributes that change, checked; [`Value::Empty`] removes one.
+        changes: Representation,
+    },
+    /// Claims a name below CSEBase, before its holder is created. Idempotent.
+    ClaimName {
+        /// The name.
+        name: String,
+        /// The resource that is going to have it.
+        holder: Path,
+        /// Tells this claim from others.
+        token: u64,
+    },
+    /// Frees a name if this claim still has it.
+    ReleaseName {
+        /// The name.
+        name: String,
+        /// The token of the claim.
+        token: u64,
+    },
+    /// An operation whose messages to sclBase's subtree have the children that it creates or deletes.
+    NamingMembers(Box<Operation>),
+    /// Tells the subscriptions of oneM2M to CSEBase of such children; each is applied once by `shard` and its sequence.
+    MembersChanged {
+        /// The root collection.
+        collection: &'static str,
+        /// The shard of the children.
+        shard: ShardId,
+        /// The changes, in order.
+        changes: Vec<MemberChange>,
+    },
     /// Tells sclBase's subtree that a named child of a root collection was created or deleted; applied once by `shard`
     /// and `sequence`.
     CollectionChanged {
@@ -228,6 +263,17 @@ pub enum Operation {
         /// Time of the change.
         at: Timestamp,
     },
+}
+
+/// A child of a root collection that was created or deleted.
+#[derive(Clone, PartialEq, Debug)]
+pub struct MemberChange {
+    /// The entry of the outbox that tells of it.
+    pub sequence: u64,
+    /// True if it was created.
+    pub is_created: bool,
+    /// Its view.
+    pub member: Representation,
 }
 
 /// Attribute of an instance in a log entry that marks it for [`Operation::order_instances`]. Clients cannot set it.
@@ -253,6 +299,19 @@ impl Operation {
         }
     }
 
+    /// Has the operation name the children of root collections that it creates or deletes, if it can do that. Call it only if
+    /// every replica of the log knows the feature `onem2m`.
+    #[must_use]
+    pub fn naming_members(self) -> Operation {
+        match &self {
+            Operation::Create { path, .. } | Operation::Delete { path, .. } if path.segments().len() == 2 => {
+            }
+            Operation::Expire => {}
+            _ => return self,
+        }
+        Operation::NamingMembers(Box::new(self))
+    }
+
     /// Returns true if this stores contentInstances.
     pub fn stores_instances(&self) -> bool {
         matches!(self, Operation::CreateInstance { .. } | Operation::StoreNotify { .. })
@@ -264,6 +323,7 @@ impl Operation {
         let path = match self {
             Operation::Create { path, .. }
             | Operation::Update { path, .. }
+            | Operation::Patch { path, .. }
             | Operation::UpdateAttribute { path, .. }
             | Operation::EditAttribute { path, .. }
             | Operation::Delete { path, .. }
@@ -283,7 +343,13 @@ impl Operation {
             Operation::Defer(Deferral { place, .. }) | Operation::Answered { place, .. } => place,
             Operation::AddDependent(dependent) => &dependent.resource,
             Operation::EnterLink { link, .. } => return Some(links::place(link).slot()),
-            Operation::CollectionChanged { .. } => return Some(SubtreeRoot::SclBase.slot()),
+            Operation::ClaimName { name, .. } | Operation::ReleaseName { name, .. } => {
+                return Some(claim::place(name).slot());
+            }
+            Operation::NamingMembers(operation) => return operation.slot(),
+            Operation::CollectionChanged { .. } | Operation::MembersChanged { .. } => {
+                return Some(SubtreeRoot::SclBase.slot());
+            }
             // The queue of messages to sclBase's shard belongs to the sending shard itself.
             Operation::Acknowledge { queue, .. } if queue.root_collection().is_some() => return None,
             Operation::Acknowledge { queue, .. } => queue,

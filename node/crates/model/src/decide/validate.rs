@@ -12,6 +12,7 @@ mod contact;
 mod execute;
 mod name;
 mod notify_content;
+mod onem2m;
 mod quota;
 mod registration;
 mod rules;
@@ -27,6 +28,7 @@ use crate::{
     group::{self, VerifiedMembers},
     holds::{self, Place},
     key::Key,
+    onem2m::address,
     outbox,
     partial::{self, Edit},
     primitive::Conditions,
@@ -108,7 +110,12 @@ pub fn group_command<V: TreeView>(
     let entity = request.requesting_entity.clone();
     let write = Write { scl, policy, at, stored, verified };
     let hops = request.hops;
-    let operation = write.operation(request, &admission.target);
+    let is_onem2m = request.onem2m.is_some();
+    let mut operation = write.operation(request, &admission.target);
+    if is_onem2m {
+        operation =
+            operation.and_then(|mut operation| write.complete(&mut operation, &entity).map(|()| operation));
+    }
     Ok(operation.map(|operation| Command { id, at, entity, operation, hops, trace: None }))
 }
 
@@ -128,6 +135,8 @@ struct TargetState {
     resources: u64,
     /// For a CREATE in m2mPocs: number of existing ones, if the policy limits it.
     m2m_pocs: usize,
+    /// For contentInstances: how often the container was updated.
+    updates: u64,
 }
 
 impl TargetState {
@@ -153,7 +162,10 @@ impl TargetState {
                     stored.etag = represent::instances_etag(&state);
                     stored.last_modified = Some(state.last_modified_time);
                 }
-                stored.representation = tree.resource(&container)?.map(|container| container.representation);
+                let container = tree.resource(&container)?;
+                stored.updates =
+                    container.as_ref().map_or(0, |container| container.version.saturating_sub(1));
+                stored.representation = container.map(|container| container.representation);
                 stored.parent = stored.representation.as_ref().map(|container| container.resource_type);
             }
             Target::Readings { container } => {
@@ -244,8 +256,12 @@ impl Write<'_> {
                 self.create(path, *resource_type, request)
             }
             (Method::Create, Target::Readings { container }) => self.store_readings(container, request),
+            (Method::Update, Target::Resource { path, .. }) if request.onem2m.is_some() => {
+                self.patch(path, request.body)
+            }
             (Method::Update, Target::Resource { path, resource_type }) => {
                 let representation = body::resource(request.body, *resource_type)?;
+                self.keep_policies(&representation, &request.requesting_entity)?;
                 self.update(path, representation, request.conditions)
             }
             (Method::Update, Target::Attribute { path, resource_type, attribute, rest })
@@ -337,6 +353,12 @@ impl Write<'_> {
         modes(&representation, |attribute| attribute.create)?;
 
         let id = resource_type.id_attribute().and_then(|id| representation.remove(id.field.name));
+        let id = match id {
+            Some(Value::Text(name)) if request.onem2m.is_some() => {
+                Some(Value::Text(address::id_of(segment, &name)))
+            }
+            id => id,
+        };
         let id = name::chosen_name(id, collection, collection_type, resource_type)?;
         if resource_type == ResourceType::ContentInstance {
             rules::entries(&representation)?;
@@ -371,7 +393,7 @@ impl Write<'_> {
         }
         rules::check(self.scl, self.policy, &representation)?;
         rules::criteria(self.stored.parent, &representation)?;
-        if resource_type == ResourceType::Subscription {
+        if resource_type == ResourceType::Subscription && request.onem2m.is_none() {
             rules::no_echo(self.scl, collection, &representation)?;
         }
         assigned::at_create(self.scl, self.policy, &path, &request, &mut representation);

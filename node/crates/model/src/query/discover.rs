@@ -9,13 +9,18 @@
 //! The caller decides who may know of a candidate, because it can fetch the accessRights: each candidate has its
 //! governing right.
 
+mod onem2m;
+
+pub use onem2m::Match;
+
 use crate::{
-    Path, Refusal, Representation, ResourceType, Scl, StatusCode, TreeView, Value,
+    Path, Refusal, Representation, ResourceType, Scl, StatusCode, Timestamp, TreeView, Value,
     access::GoverningRight,
     admit, conditions,
     filter::FilterCriteria,
     index::{self, Term},
     key::{Key, Range},
+    onem2m::{filter::Filter, view},
     record::{Instance, Record, Resource, instance_sequence},
     represent,
     tables::TYPES,
@@ -30,6 +35,8 @@ pub struct Search {
     pub criteria: FilterCriteria,
     /// Only resources at or below this path are found.
     pub prefix: Path,
+    /// For a search by oneM2M. It replaces the criteria, and candidates are the texts of [`Match`]es.
+    pub filter: Option<Filter>,
 }
 
 /// A resource that matches the criteria.
@@ -77,7 +84,16 @@ impl Search {
                 Refusal::new(StatusCode::NotFound, "searchPrefix: is not below this sclBase")
             })?,
         };
-        Ok(Search { criteria: criteria.clone(), prefix })
+        Ok(Search { criteria: criteria.clone(), prefix, filter: None })
+    }
+
+    /// Returns the search below a resource that a filter of oneM2M asks for.
+    pub fn by_filter(prefix: Path, filter: Filter) -> Search {
+        // They spare a container's other instances from being read.
+        let (from, created_before) = filter.creation_times();
+        let created_after = from.map(|from| Timestamp(from.0 - 1));
+        let criteria = FilterCriteria { created_after, created_before, ..FilterCriteria::default() };
+        Search { criteria, prefix, filter: Some(filter) }
     }
 
     /// Returns searchPrefix if it belongs to another SCL, which must then answer the whole request
@@ -111,6 +127,9 @@ impl Search {
     }
 
     fn stages(&self) -> Vec<Stage<'_>> {
+        if let Some(filter) = &self.filter {
+            return onem2m::stages(filter, &self.prefix);
+        }
         let mut stages = Vec::new();
         let resources = !self.wants_only_instances();
         if let Some(text) = self.criteria.search_string.first() {
@@ -253,6 +272,14 @@ impl<V: TreeView> Step<'_, V> {
         let criteria = &self.search.criteria;
         let mut from = from.max(state.oldest);
         let mut to = state.next;
+        if let Some(filter) = &self.search.filter {
+            if !self.is_in_reach(filter, container, 1) {
+                return Ok(None);
+            }
+            if let Some(count) = filter.newest.filter(|count| *count < state.count && from == state.oldest) {
+                from = self.first_of_newest(container, count, state.next)?;
+            }
+        }
         if let Some(after) = criteria.created_after {
             from = self.tree.first_instance_not(container, (from, to), |one| one.creation_time <= after)?;
         }
@@ -277,7 +304,7 @@ impl<V: TreeView> Step<'_, V> {
             }
             visits_left -= 1;
             if selects_instance(criteria, &instance) {
-                selected.push(instance.id);
+                selected.push(instance);
             }
             ControlFlow::Continue(())
         })?;
@@ -285,8 +312,8 @@ impl<V: TreeView> Step<'_, V> {
             return Err(corrupt);
         }
         self.visits_left = visits_left;
-        for id in selected {
-            self.report_instance(container, &id)?;
+        for instance in selected {
+            self.report_instance(container, &instance)?;
         }
         Ok(next)
     }
@@ -325,6 +352,9 @@ impl<V: TreeView> Step<'_, V> {
             // Every indexed resource exists, because both records are written by the same command.
             return Err(self.tree.view.corrupt(&Key::resource(path).bytes));
         };
+        if let Some(filter) = &self.search.filter {
+            return self.consider(filter, &view::of_resource(&self.tree, resource)?, path);
+        }
         if selects(&self.search.criteria, &resource) {
             let governing = admit::governing(&self.tree, path)?;
             self.candidates.push(Candidate { uri: reported_uri(self.tree.scl, &resource), governing });
@@ -345,14 +375,17 @@ impl<V: TreeView> Step<'_, V> {
         let Some(sequence) = sequence else { return Ok(()) };
         match self.tree.instance(&container, sequence)? {
             Some(instance) if selects_instance(&self.search.criteria, &instance) => {
-                self.report_instance(&container, id)
+                self.report_instance(&container, &instance)
             }
             _ => Ok(()),
         }
     }
 
-    fn report_instance(&mut self, container: &Path, id: &str) -> Result<(), V::Error> {
-        let path = container.child("contentInstances").child(id);
+    fn report_instance(&mut self, container: &Path, instance: &Instance) -> Result<(), V::Error> {
+        if let Some(filter) = &self.search.filter {
+            return self.consider(filter, &view::of_instance(self.tree.scl, container, instance), container);
+        }
+        let path = container.child("contentInstances").child(instance.id.as_str());
         if path.is_below_or_at(&self.search.prefix) {
             let governing = admit::governing(&self.tree, container)?;
             self.candidates.push(Candidate { uri: self.tree.scl.address(&path), governing });

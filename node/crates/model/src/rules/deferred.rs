@@ -70,6 +70,8 @@ pub struct Deferral {
     pub storing: Option<StorageTerms>,
     /// Limits of the kept requests.
     pub limits: Limits,
+    /// See [`DeferredRequest::note`].
+    pub note: Bytes,
 }
 
 /// Returns a hash of method and target, which distinguishes a repetition from another request with the same

@@ -79,6 +79,7 @@ const DEFERRED: u8 = b'v';
 const KEPT: u8 = b't';
 const LINK: u8 = b'j';
 
+const CLAIM: u8 = b'u';
 const DUE: u8 = b'd';
 const LISTED: u8 = b'l';
 const OUTBOX: u8 = b'o';
@@ -283,6 +284,11 @@ impl Key {
         bytes.push(CHILD);
         bytes.extend_from_slice(scl.as_bytes());
         of_subtree(place, bytes)
+    }
+
+    /// `Record::Claim`: the claim on a name of oneM2M, at its place.
+    pub fn claim(place: &Path) -> Key {
+        of_subtree(place, path_bytes(CLAIM, place))
     }
 
     /// Returns the link and the SCL of an entry; `None` for other kinds or invalid bytes.

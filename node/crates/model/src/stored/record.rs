@@ -55,6 +55,19 @@ pub enum Record {
     Deferred(DeferredRequest),
     /// Totals of deferred requests.
     Kept(RequestTotals),
+    /// A name of oneM2M below CSEBase.
+    Claim(NameClaim),
+}
+
+/// The claim on a name below CSEBase.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct NameClaim {
+    /// The resource that has the name, or is about to.
+    pub holder: Path,
+    /// Tells this claim from earlier and later ones; the holder stores it, too.
+    pub token: u64,
+    /// Time of the claim.
+    pub at: Timestamp,
 }
 
 /// A resource with its bookkeeping.
@@ -162,6 +175,8 @@ pub struct Instance {
     pub behind: Option<Timestamp>,
     /// True if later subscribers of MQTT get it as long as it is the newest one.
     pub is_retained: bool,
+    /// Attributes that only oneM2M has; most instances have none.
+    pub extras: Vec<(&'static str, Value)>,
 }
 
 impl Instance {
@@ -248,6 +263,73 @@ pub enum Message {
     Answer,
     /// Tells a dependent that an accessRight, or a holder that it names, has changed (`dependent`).
     RightChanged,
+    /// A notification of oneM2M.
+    Event(Event),
+    /// Like `CollectionChanged`, with the child: subscriptions of oneM2M to CSEBase want it, and its name may have to be freed.
+    MemberChanged {
+        /// The collection.
+        collection: &'static str,
+        /// True if it was created, false if it was deleted.
+        is_created: bool,
+        /// Its view.
+        member: Representation,
+    },
+}
+
+/// A notification of oneM2M for one target.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Event {
+    /// A URL, or the address of an application.
+    pub target: String,
+    /// The creator of the subscription.
+    pub subscriber: String,
+    /// The address of the subscription, and how it wants to be notified.
+    pub subscription: Representation,
+    /// The kind of event.
+    pub kind: EventKind,
+    /// The resource that the event is about.
+    pub resource: EventResource,
+    /// Short names of the attributes that an update has changed.
+    pub changed: Vec<String>,
+}
+
+/// The kinds of event, by notificationEventType.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum EventKind {
+    /// The subscription has ended.
+    End = 0,
+    /// The subscribed-to resource was updated.
+    Updated = 1,
+    /// It was deleted.
+    Deleted = 2,
+    /// It has a new child.
+    ChildCreated = 3,
+    /// A child was deleted.
+    ChildDeleted = 4,
+}
+
+impl EventKind {
+    /// Returns the kind with this number.
+    pub fn numbered(number: u32) -> Option<EventKind> {
+        use EventKind::{ChildCreated, ChildDeleted, Deleted, End, Updated};
+        [End, Updated, Deleted, ChildCreated, ChildDeleted].into_iter().find(|kind| kind.number() == number)
+    }
+
+    /// Returns its number, which is stored.
+    pub fn number(self) -> u32 {
+        self as u32
+    }
+}
+
+/// The resource of an event.
+#[derive(Clone, PartialEq, Debug)]
+pub enum EventResource {
+    /// The event has none, or it is gone.
+    None,
+    /// Its view at the time of the event.
+    View(Representation),
+    /// An instance, which is read when the event is sent.
+    Stored(Path),
 }
 
 /// The content of a notify.
@@ -357,6 +439,8 @@ pub struct DeferredRequest {
     pub answer: Option<Bytes>,
     /// Time at which it is forgotten; `None` until that is known.
     pub expires: Option<Timestamp>,
+    /// See [`OneM2mRequest::note`](crate::onem2m_request::OneM2mRequest::note); empty for ETSI M2M.
+    pub note: Bytes,
 }
 
 /// The data that a stored request has in addition to that of every deferred request.

@@ -4,6 +4,7 @@ pub use crate::tables::Method;
 
 use crate::{
     Entity, Path, Refusal, Representation, StatusCode, SubtreeRoot, Timestamp, deferred_path,
+    onem2m_request::{OneM2mRequest, Purpose},
     readings::{ReadingsPage, ReadingsQuery, ReadingsRequest},
     tables::Mode,
     time::XsdDuration,
@@ -49,6 +50,8 @@ pub struct RequestPrimitive {
     pub readings: Option<ReadingsRequest>,
     /// For a notify to a contact inside this SCL: length of the chain of notifies that led to it, itself included.
     pub hops: u32,
+    /// Set for a request of oneM2M.
+    pub onem2m: Option<Box<OneM2mRequest>>,
 }
 
 /// Identifies a request forever: the same id is applied once, however often it is sent.
@@ -184,6 +187,7 @@ impl RequestPrimitive {
             listing: Listing::default(),
             readings: None,
             hops: 0,
+            onem2m: None,
         }
     }
 
@@ -192,6 +196,11 @@ impl RequestPrimitive {
     pub fn later(&self) -> Option<&Correlation> {
         let answers = matches!(&self.body, Body::Message(message) if message.name == "ResponseNotify");
         self.correlation.as_ref().filter(|_| !answers)
+    }
+
+    /// Returns the question of a request of oneM2M; `None` for one of ETSI M2M.
+    pub fn purpose(&self) -> Option<Purpose> {
+        self.onem2m.as_ref().map(|onem2m| onem2m.purpose)
     }
 
     /// Returns the query of a RETRIEVE of readings.

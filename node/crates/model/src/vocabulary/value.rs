@@ -123,6 +123,22 @@ impl Struct {
         }
     }
 
+    /// Returns the structures in a repeated field.
+    pub fn structs<'a>(&'a self, field: &str) -> impl Iterator<Item = &'a Struct> {
+        self.all(field).filter_map(|value| match value {
+            Value::Struct(inner) => Some(inner),
+            _ => None,
+        })
+    }
+
+    /// Returns the texts in a repeated field.
+    pub fn texts<'a>(&'a self, field: &str) -> impl Iterator<Item = &'a str> {
+        self.all(field).filter_map(|value| match value {
+            Value::Text(text) => Some(text.as_str()),
+            _ => None,
+        })
+    }
+
     /// Returns all values of a repeated field.
     pub fn all<'a>(&'a self, field: &str) -> impl Iterator<Item = &'a Value> {
         self.fields.iter().filter(move |(name, _)| *name == field).map(|(_, value)| value)
@@ -185,6 +201,16 @@ impl Representation {
                 let at =
                     self.attributes.iter().position(|(n, _)| rank(n) > mine).unwrap_or(self.attributes.len());
                 self.attributes.insert(at, (name, value));
+            }
+        }
+    }
+
+    /// Sets the attributes that `changes` has, and removes those whose value there is [`Value::Empty`].
+    pub fn patch(&mut self, changes: &Representation) {
+        for (name, value) in &changes.attributes {
+            match value {
+                Value::Empty => drop(self.remove(name)),
+                value => self.set(name, value.clone()),
             }
         }
     }

@@ -26,6 +26,7 @@ fn place(id: &str) -> Path {
 
 fn deferral(id: &str, contact: Option<&str>) -> Deferral {
     Deferral {
+        note: bytes::Bytes::new(),
         place: place(id),
         request: Bytes::from_static(b"a request"),
         digest: 1,

@@ -14,6 +14,7 @@ mod kinds;
 mod member_cost;
 mod modes_by_table;
 mod naive;
+mod onem2m;
 mod readings;
 #[path = "../../../codec/tests/it/sample.rs"]
 #[allow(dead_code)]

@@ -105,6 +105,8 @@ impl Shard {
     pub(crate) fn said(&self, queue: &Path) -> Vec<String> {
         let word = |entry: OutboxEntry| match entry.message {
             Message::CollectionChanged { .. } => "changed".to_owned(),
+            Message::MemberChanged { is_created, .. } => format!("member created {is_created}"),
+            Message::Event(event) => format!("event {}", event.kind.number()),
             Message::Announce => "announce".to_owned(),
             Message::CarryOut { .. } => "carry out".to_owned(),
             Message::Answer => "answer".to_owned(),

@@ -105,6 +105,7 @@ pub(in crate::subtree::state) fn operation(rng: &mut StdRng, may_defer: bool) ->
             let entity = Entity(format!("/m2m{application}"));
             let much = QueueLimits { entries_max: 1_000, octets_max: 1 << 20 };
             Operation::Defer(Deferral {
+                note: bytes::Bytes::new(),
                 place: deferred::place(&entity, &rng.random_range(0..50).to_string()),
                 request: Bytes::from_static(b"a request"),
                 digest: 7,

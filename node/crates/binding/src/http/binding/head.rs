@@ -39,7 +39,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         context: &mut ResponseContext,
     ) -> Result<RequestHead, Box<ResponsePrimitive>> {
         let scl = &self.config.scl;
-        self.rates.by_source(peer, &self.refused).inspect_err(|_| context.is_over_rate = true)?;
+        self.count_source(peer).inspect_err(|_| context.is_over_rate = true)?;
         let target = target::read(scl, address(head, peer), claims).map_err(refused)?;
         let target = self.with_port(target, &head.headers).await;
         let reached_at = self.reached_at(&target, peer);
@@ -50,12 +50,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         let requesting_entity = self.requesting_entity(peer, claims).await.map_err(refused)?;
         // From here on a 401 means that the entity lacks a right.
         context.challenge = None;
-        if let Some(tap) = head.extensions.get::<RequestTap>() {
-            tap.entity(&requesting_entity);
-        }
-        let payer = || self.identity.payer(peer, &requesting_entity);
-        let limited = self.rates.by_entity(scl, payer, &self.refused);
-        limited.inspect_err(|_| context.is_over_rate = true)?;
+        self.count_entity(head, peer, &requesting_entity).inspect_err(|_| context.is_over_rate = true)?;
         let method = method_of(&head.method)?;
         if method == Method::Delete
             && head.uri.path().ends_with('/')
@@ -68,12 +63,36 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         Ok(RequestHead { method, destination, requesting_entity, via, reached_at })
     }
 
-    /// Returns the requestingEntity, if the client may claim to be it.
-    pub(super) async fn requesting_entity(
+    /// Counts a request against the limit of its source. Another protocol at the same port calls this and the next two, so that
+    /// its requests share the limits.
+    ///
+    /// # Errors
+    /// It is above the limit; the answer says how long to wait.
+    pub fn count_source(&self, peer: &Peer) -> Result<(), Box<ResponsePrimitive>> {
+        self.rates.by_source(peer, &self.refused)
+    }
+
+    /// Counts a request against the limits of its entity, and records that for the console.
+    ///
+    /// # Errors
+    /// It is above a limit; the answer says how long to wait.
+    pub fn count_entity(
         &self,
+        head: &Parts,
         peer: &Peer,
-        claims: &Claims<'_>,
-    ) -> Result<Entity, Refusal> {
+        entity: &Entity,
+    ) -> Result<(), Box<ResponsePrimitive>> {
+        if let Some(tap) = head.extensions.get::<RequestTap>() {
+            tap.entity(entity);
+        }
+        self.rates.by_entity(&self.config.scl, || self.identity.payer(peer, entity), &self.refused)
+    }
+
+    /// Returns the requestingEntity, if the client may claim to be it.
+    ///
+    /// # Errors
+    /// Those of [`Identity::requester`].
+    pub async fn requesting_entity(&self, peer: &Peer, claims: &Claims<'_>) -> Result<Entity, Refusal> {
         identity::entity(&*self.identity, peer, claims).await
     }
 

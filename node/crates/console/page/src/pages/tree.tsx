@@ -1,7 +1,7 @@
 /** The resource tree: what stands below on the left, the resource itself beside it. */
 import { useState } from "preact/hooks";
 import type { View } from "../app";
-import { Refused, scl as send } from "../api";
+import { Refused, ask, scl as send } from "../api";
 import { As, Because, find, isRefusal, said, useAs } from "../asking";
 import { Branches } from "../branches";
 import { isCampaign } from "../campaign";
@@ -88,6 +88,7 @@ function Shown({ path, as, scl, readOnly, form }: { path: string; as: string; sc
     <>
       <div class="bar">
         <span class="type">{resource.type}</span>
+        <ResourceId path={path} />
         <span class="tabs" role="group" aria-label="Form">
           {Object.entries(forms).map(([key, name]) => (
             <a key={key} href={to("tree", path, { form: key })} aria-current={form === key ? "true" : undefined}>
@@ -112,6 +113,16 @@ function Shown({ path, as, scl, readOnly, form }: { path: string; as: string; sc
       {form === "" && <Listed resource={resource} path={path} scl={scl} hidden={isInstances} />}
     </>
   );
+}
+
+/** The id by which applications of oneM2M know a resource, if they see it. */
+function ResourceId({ path }: { path: string }) {
+  const { data } = useLive(signal => ask<{ ri: string | null }>(`onem2m?${new URLSearchParams({ path })}`, { signal }), 0, path);
+  return data?.ri ? (
+    <span class="long">
+      oneM2M: <code>{data.ri}</code>
+    </span>
+  ) : null;
 }
 
 /** Leads to the view of a managed device, if this is one. */

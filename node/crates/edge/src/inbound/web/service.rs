@@ -1,6 +1,6 @@
 //! The resource tree over HTTP, for all listeners that offer it.
 
-use super::{onem2m::OneM2m, welcome};
+use super::{onem2m::Cse, welcome};
 use crate::inbound::{EdgeBinding, cors::Cors};
 use banyan_binding::{
     http::{Binding, Response, Service, refusal},
@@ -9,7 +9,10 @@ use banyan_binding::{
 use banyan_model::{ResponsePrimitive, Scl, StatusCode};
 use http::Request;
 use hyper::body::Incoming;
-use std::{sync::OnceLock, time::Duration};
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 use tokio::{sync::SetOnce, time::timeout};
 use tracing::error;
 
@@ -22,7 +25,7 @@ pub(crate) struct WebService {
     binding: SetOnce<EdgeBinding>,
     /// Web pages whose scripts may send requests.
     cors: Cors,
-    onem2m: OnceLock<OneM2m>,
+    onem2m: OnceLock<Arc<Cse>>,
 }
 
 impl WebService {
@@ -32,8 +35,8 @@ impl WebService {
     }
 
     /// Answers requests of oneM2M, too. Only the first call has an effect.
-    pub(super) fn show_as_onem2m(&self, face: OneM2m) {
-        let _ = self.onem2m.set(face);
+    pub(super) fn show_as_onem2m(&self, cse: Arc<Cse>) {
+        let _ = self.onem2m.set(cse);
     }
 
     /// Lets requests in.
@@ -59,7 +62,10 @@ impl Service for WebService {
         let mut response = match timeout(FOUND_WITHIN, self.binding.wait()).await {
             Ok(binding) => match (welcome::answer(&request, binding.scl()), self.onem2m.get()) {
                 (Some(answer), _) => answer,
-                (None, Some(onem2m)) if onem2m.is_meant(&request) => onem2m.respond(request, peer).await,
+                // Boxed, so that a request of ETSI M2M does not carry the size of this future.
+                (None, Some(cse)) if cse.is_meant(&request) => {
+                    Box::pin(cse.respond(binding, request, peer)).await
+                }
                 (None, _) => binding.call(request, peer).await,
             },
             Err(_) => cluster_unknown(&request),

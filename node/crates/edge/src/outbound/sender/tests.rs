@@ -11,6 +11,8 @@ use banyan_model::{
     StatusCode, Value, value::ContentForm,
 };
 use banyan_proto::v1;
+use bytes::Bytes;
+use http::{HeaderMap, Request, header};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use std::sync::Mutex;

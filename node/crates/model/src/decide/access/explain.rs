@@ -1,6 +1,6 @@
 //! Explains access decisions to operators. Nothing is decided here.
 
-use super::{DecisionReason, DefaultRight, Flag, GoverningRight, Holder, is_right, structs, texts};
+use super::{DecisionReason, DefaultRight, Flag, GoverningRight, Holder, Privileges, is_right};
 use crate::{Representation, Value, value::Struct};
 
 /// Returns sentences that name the right that applied and the reason for its decision. `governing`, `resolved` and
@@ -24,6 +24,9 @@ pub fn explain(
         DecisionReason::Owner => Some(format!("{entity} is among them")),
         DecisionReason::NoOwner => Some(format!("{entity} is not among them")),
         DecisionReason::NoHolder => Some(format!("no permission has {entity} among its holders")),
+        DecisionReason::Rule(number) => Some(format!("its rule {number} of oneM2M allows it to {entity}")),
+        DecisionReason::Policy(uri) => Some(format!("{uri} allows it to {entity}")),
+        DecisionReason::NoRule => Some(format!("no rule allows it to {entity} now")),
         DecisionReason::Permission(permission, holder) => {
             Some(explain_permission(permission, holder, needed, entity))
         }
@@ -56,6 +59,14 @@ fn rule(
                     let_in(otherwise)
                 ) });
         }
+        GoverningRight::Policies { uris, privileges, otherwise } => {
+            let half = if *privileges == Privileges::OverItself { "the selfPermissions of " } else { "" };
+            let uris = uris.join(", ");
+            let owners = let_in(otherwise);
+            lines.push(format!(
+                "{half}the accessRights {uris} hold; without any, the default access right lets in {owners}"
+            ));
+        }
         GoverningRight::Creator { creator, otherwise } => {
             let creator = &creator.0;
             lines.push(format!(
@@ -77,7 +88,7 @@ fn let_in(right: &DefaultRight) -> String {
 
 fn explain_permission(permission: &Struct, holder: Holder<'_>, flag: Flag, entity: &str) -> String {
     let flags: Vec<&str> =
-        structs(permission, "permissionFlags").flat_map(|flags| texts(flags, "flag")).collect();
+        permission.structs("permissionFlags").flat_map(|flags| flags.texts("flag")).collect();
     let subject = match permission.get("id") {
         Some(Value::Text(id)) => format!("the permission {id}"),
         _ => "a permission".to_owned(),

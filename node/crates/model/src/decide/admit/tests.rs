@@ -195,6 +195,7 @@ fn applications_of_an_scl_are_let_in_to_announcements_only() {
 fn governed(governing: &GoverningRight) -> String {
     match governing {
         GoverningRight::AccessRight { uri, .. } => format!("right {uri}"),
+        GoverningRight::Policies { uris, .. } => format!("policies {}", uris.join(" ")),
         GoverningRight::SelfPermissions(_) => "self".into(),
         GoverningRight::Default(right) => {
             let owners: Vec<&str> = right.owners.iter().map(|owner| owner.0.as_str()).collect();

@@ -4,7 +4,9 @@ use super::{Policy, quota};
 use crate::{
     Path, Refusal, Representation, ResourceType, Scl, Value,
     entity::is_absolute,
-    group, partial, route,
+    group,
+    onem2m::event,
+    partial, route,
     tables::{FieldDef, struct_def},
     value::{Content, ContentForm, Struct},
 };
@@ -42,6 +44,8 @@ pub(super) fn check(scl: &Scl, policy: &Policy, representation: &Representation)
             Some(uri) => reachable(scl, "contactURI", uri),
             None => Ok(()),
         },
+        // Its contact only shows the first of its targets.
+        ResourceType::Subscription if event::is_subscription(representation) => Ok(()),
         ResourceType::Subscription => subscription(scl, representation),
         ResourceType::Group => {
             group::check_count(group::members(representation).len(), representation.long("maxNrOfMembers"))

@@ -122,7 +122,8 @@ fn has(set: u64, number: i64) -> bool {
     u32::try_from(number).ok().and_then(|number| 1_u64.checked_shl(number)).is_some_and(|bit| set & bit != 0)
 }
 
-fn field(text: &str, min: u32, max: u32) -> Option<u64> {
+/// Reads one field of a schedule as a bit set.
+pub(crate) fn field(text: &str, min: u32, max: u32) -> Option<u64> {
     let number = |text: &str| {
         let is_number = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
         is_number.then(|| text.parse().ok()).flatten().filter(|number| (min..=max).contains(number))

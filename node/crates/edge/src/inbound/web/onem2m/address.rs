@@ -1,72 +1,74 @@
-//! Addresses of oneM2M, and the paths that they may mean.
+//! Addresses of oneM2M in all their forms (docs/standard/onem2m/requests.md 2).
 
-use crate::config::CseNames;
-use banyan_codec::onem2m;
-use banyan_model::Path;
+use super::answer::{Answer, Code};
+use banyan_model::{
+    Path,
+    onem2m::id::{self, CseNames},
+};
 
-/// Names of the newest and the oldest instance of a container.
-const VIRTUAL: [(&str, &str); 4] =
-    [("la", "latest"), ("latest", "latest"), ("ol", "oldest"), ("oldest", "oldest")];
+/// Begins the resource-ID of a non-blocking request.
+pub(super) const REQUEST: &str = "req-";
 
-/// The target of an address.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum Target {
-    CseBase,
-    /// By names, from CSEBase on.
-    Named(Vec<String>),
-    /// By a resource-ID, perhaps with the name of a virtual resource.
-    Identified(Path, Option<&'static str>),
+/// An address at this CSE: a resource, and names below it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Address {
+    /// CSEBase, or the resource of a resource-ID.
+    pub(super) start: Path,
+    pub(super) names: Vec<String>,
+    /// The correlationID, if this is the address of a non-blocking request.
+    pub(super) request: Option<String>,
 }
 
-/// Reads an address in any of its forms; `None`: it names nothing here.
-pub(super) fn target(names: &CseNames, path: &str) -> Option<Target> {
-    let CseNames { name, id } = names;
-    let path = Path::parse(path.trim_start_matches('/'))?;
-    let mut segments = path.segments();
-    match segments {
-        [scope, _, cse, rest @ ..] if scope == "_" && cse == id => segments = rest,
-        [scope, cse, rest @ ..] if scope == "~" && cse == id => segments = rest,
-        [scope, ..] if scope == "_" || scope == "~" => return None,
-        _ => {}
+impl Address {
+    pub(super) fn parse(names: &CseNames, text: &str) -> Result<Address, Answer> {
+        let unknown = |why: String| Answer::refusal(Code::NOT_FOUND, why);
+        let within = id::within_provider(text);
+        let path = Path::parse(within.trim_matches('/'))
+            .ok_or_else(|| Answer::wrong("the address is malformed or too long"))?;
+        let segments = match path.segments() {
+            [cse, rest @ ..] if *cse == names.id => rest,
+            // An AE-ID with an S is unique at the provider.
+            [first, ..] if within.starts_with('/') && *first != names.name && !first.starts_with('S') => {
+                return Err(unknown(format!(
+                    "/{first} is another CSE, and requests are not forwarded; this one is /{}",
+                    names.id
+                )));
+            }
+            all => all,
+        };
+        let Some((first, below)) = segments.split_first() else { return Ok(Address::default()) };
+        let start = match first.strip_prefix(REQUEST) {
+            _ if [&names.name, &names.id, "-"].contains(&first.as_str()) => Path::scl_base(),
+            Some(id) if below.is_empty() => {
+                return Ok(Address { request: Some(id.to_owned()), ..Address::default() });
+            }
+            _ => id::path_of(first).ok_or_else(|| {
+                unknown(format!("{first} is no resource-ID, and CSEBase is called {}", names.name))
+            })?,
+        };
+        Ok(Address { start, names: below.to_vec(), request: None })
     }
-    Some(match segments {
-        [] => Target::CseBase,
-        [first] if first == name || first == "-" || first == id => Target::CseBase,
-        [first, rest @ ..] if first == name || first == "-" => Target::Named(rest.to_vec()),
-        [resource_id] => Target::Identified(onem2m::path_of(resource_id)?, None),
-        [resource_id, instance] => {
-            let (_, instance) = VIRTUAL.iter().find(|(name, _)| name == instance)?;
-            Target::Identified(onem2m::path_of(resource_id)?, Some(instance))
-        }
-        _ => return None,
-    })
-}
 
-/// Returns the collections in which a name may be, below a resource of this collection.
-pub(super) fn collections(above: Option<&str>, name: &str) -> &'static [&'static str] {
-    match above {
-        None => &["applications", "containers", "groups", "accessRights", "subscriptions"],
-        Some("containers" | "subcontainers") if VIRTUAL.iter().any(|(known, _)| *known == name) => {
-            &["contentInstances", "subcontainers", "subscriptions"]
-        }
-        Some("containers" | "subcontainers") => &["subcontainers", "contentInstances", "subscriptions"],
-        Some("applications") => &["containers", "groups", "accessRights", "subscriptions"],
-        Some(_) => &["subscriptions"],
+    pub(super) fn is_cse_base(&self) -> bool {
+        *self == Address::default()
+    }
+
+    /// Returns the name below CSEBase, if the address begins with that.
+    pub(super) fn root_name(&self) -> Option<&String> {
+        self.names.first().filter(|_| self.start.segments().is_empty())
+    }
+
+    /// Returns the address of the channel, if this is one's `pcu`.
+    pub(super) fn polling_channel(&self) -> Option<Address> {
+        let (_, names) = self.names.split_last().filter(|(last, _)| *last == "pcu")?;
+        Some(Address { start: self.start.clone(), names: names.to_vec(), request: None })
     }
 }
 
-/// Returns the path that these names mean most likely: each in the first of its collections.
-pub(super) fn likely_path(names: &[String]) -> Path {
-    let (path, _) = names.iter().fold((Path::scl_base(), None), |(path, above), name| {
-        let collection = collections(above, name)[0];
-        (member(&path, collection, name), Some(collection))
-    });
-    path
-}
-
-pub(super) fn member(above: &Path, collection: &str, name: &str) -> Path {
-    let instance = VIRTUAL.iter().find(|(known, _)| collection == "contentInstances" && *known == name);
-    above.child(collection).child(instance.map_or(name, |(_, instance)| instance))
+impl From<Path> for Address {
+    fn from(start: Path) -> Address {
+        Address { start, ..Address::default() }
+    }
 }
 
 #[cfg(test)]
@@ -76,33 +78,28 @@ mod tests {
     #[test]
     fn a_resource_has_all_forms_of_address() {
         let names = CseNames { name: "cse-in".to_owned(), id: "id-in".to_owned() };
-        let of = |path: &str| target(&names, path);
+        let of = |text: &str| Address::parse(&names, text).map_err(|refusal| refusal.code.number);
         for base in
-            ["/cse-in", "//cse-in", "/id-in", "/-", "/~/id-in", "/~/id-in/cse-in", "/_/any.sp/id-in/-", "/"]
+            ["cse-in", "id-in", "-", "/id-in", "/id-in/cse-in", "/id-in/id-in", "//any.sp/id-in/-", ""]
         {
-            assert_eq!(of(base), Some(Target::CseBase), "{base}");
+            assert_eq!(of(base), Ok(Address::default()), "{base}");
         }
-        let named = Some(Target::Named(vec!["meter".to_owned(), "power".to_owned()]));
-        for path in [
-            "/cse-in/meter/power",
-            "/-/meter/power",
-            "/~/id-in/cse-in/meter/power",
-            "/_/sp/id-in/-/meter/power",
-        ] {
-            assert_eq!(of(path), named, "{path}");
+        let named = Address { names: vec!["meter".to_owned(), "power".to_owned()], ..Address::default() };
+        for text in
+            ["cse-in/meter/power", "-/meter/power", "/id-in/cse-in/meter/power", "//sp/id-in/-/meter/power"]
+        {
+            assert_eq!(of(text), Ok(named.clone()), "{text}");
         }
-        let container = Path::parse("applications/meter/containers/power").expect("a path");
-        for path in ["/a.meter.c.power", "/~/id-in/a.meter.c.power", "/_/sp/id-in/a.meter.c.power"] {
-            assert_eq!(of(path), Some(Target::Identified(container.clone(), None)), "{path}");
+        let container = Address::from(Path::parse("applications/meter/containers/power").expect("a path"));
+        for text in ["a.meter.c.power", "/id-in/a.meter.c.power", "//sp/id-in/a.meter.c.power"] {
+            assert_eq!(of(text), Ok(container.clone()), "{text}");
             assert_eq!(
-                of(&format!("{path}/la")),
-                Some(Target::Identified(container.clone(), Some("latest")))
+                of(&format!("{text}/la")),
+                Ok(Address { names: vec!["la".to_owned()], ..container.clone() })
             );
         }
-        for path in
-            ["/~/other/cse-in", "/~", "/_/sp", "/a.meter.c.power/other", "/a.meter.c.power/la/la", "/q.x"]
-        {
-            assert_eq!(of(path), None, "{path}");
+        for text in ["/other/cse-in", "//sp/other", "q.x", "Mobius/app"] {
+            assert_eq!(of(text), Err(4004), "{text}");
         }
     }
 }

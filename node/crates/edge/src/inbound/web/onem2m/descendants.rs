@@ -1,144 +1,131 @@
-//! Answers with the descendants of a resource, nested or as references.
+//! A resource with what is below it (docs/standard/onem2m/requests.md 5): a search, then a read of each match.
 
 use super::{
-    OneM2m,
-    answer::Answer,
-    query::{Filter, ResultContent, SearchResults, type_number},
+    Call,
+    address::Address,
+    answer::{Answer, Code},
+    parameters::Content,
+    read::{Matches, READS_AT_ONCE},
 };
-use banyan_codec::onem2m::View;
-use banyan_model::{Entity, Path};
-use futures_util::{StreamExt, TryStreamExt, stream};
-use serde_json::{Map, Value, json};
-use std::{cmp::Reverse, collections::BTreeMap};
+use banyan_model::{
+    Method, Path, Value,
+    onem2m::address::{is_fan_out_point, parent},
+    onem2m_request::Purpose,
+};
+use futures_util::{StreamExt, stream};
+use serde_json::{Map, Value as Json, json};
+use std::collections::HashMap;
 
-/// Maximum number of descendants in one answer, each of which is read.
-const NESTED_MAX: usize = 200;
-/// Number of descendants that are read at once.
-const READ_AT_ONCE: usize = 8;
+/// Maximum number of descendants in one answer.
+const DESCENDANTS_MAX: usize = 1_000;
+/// Octets of contents after which an answer takes no further descendant.
+const CONTENT_BYTES_MAX: usize = 8 << 20;
+/// Number of the newest instances of a container that an old client gets. It asks for no further page, and takes the last
+/// instance for the newest.
+const OLD_INSTANCES: usize = 900;
 
-/// A resource as it is shown, with the name of its type.
-type Shown = (String, Map<String, Value>);
+/// A resource in an answer.
+struct Descendant {
+    path: Path,
+    name: String,
+    attributes: Map<String, Json>,
+}
 
-impl OneM2m {
-    /// Returns a resource, which is shown as `own`, with its descendants.
-    pub(super) async fn with_descendants(
-        &self,
-        view: View<'_>,
-        (path, own): (&Path, Value),
-        content: ResultContent,
-        mut filter: Filter,
-        entity: &Entity,
-    ) -> Result<Answer, Answer> {
-        let (name, mut attributes) = named(own)?;
-        let is_nested = matches!(content, ResultContent::Nested { .. });
-        if is_nested {
-            filter.results_max = Some(filter.results_max.unwrap_or(NESTED_MAX).min(NESTED_MAX));
+impl Call {
+    pub(super) async fn with_descendants(&self, address: &Address) -> Result<Answer, Answer> {
+        let Descendant { path, name, mut attributes } = self.own(address).await?;
+        let matches = self.descendants(&path).await?;
+        if self.parameters.content == Content::ResourceAndReferences {
+            let Matches { all, next_offset } = matches.with_roots_first();
+            attributes.insert("ch".to_owned(), self.references(&all).into());
+            return Ok(Answer::ok(json!({ name: attributes })).about(path).continued_at(next_offset));
         }
-        let SearchResults { paths, is_partial } = filter.find(view, &self.forwarder, path, entity).await?;
-        let references = || -> Vec<Value> {
-            let reference = |path: &Path| {
-                let address = filter.address(view, path);
-                json!({ "nm": path.name(), "typ": type_number(path), "val": address })
-            };
-            paths.iter().map(reference).collect()
+        let Matches { all, mut next_offset } = matches;
+        let reads = stream::iter(all).map(|found| async move { self.readable(&found.path.into()).await });
+        let mut reads = reads.buffered(READS_AT_ONCE).enumerate();
+        let (mut descendants, mut bytes) = (Vec::new(), 0);
+        while let Some((at, view)) = reads.next().await {
+            if bytes > CONTENT_BYTES_MAX {
+                next_offset = Some(self.parameters.filter.skipped + at + 1);
+                break;
+            }
+            let Some(view) = view? else { continue };
+            if let Some(Value::Content(content)) = view.get("content") {
+                bytes += content.bytes.len();
+            }
+            let shown = self.dialect().representation(&view);
+            descendants.extend(shown.map(|(path, name, attributes)| Descendant { path, name, attributes }));
+        }
+        let is_conditional = self.parameters.filter.parameters().iter().any(|(name, _)| name == "fu");
+        let content = if self.parameters.is_old && is_conditional {
+            newest_first(descendants)
+        } else {
+            let own = if self.parameters.content == Content::Descendants { Map::new() } else { attributes };
+            json!({ name: nested(own, descendants) })
         };
-        let content = match content {
-            ResultContent::References { has_attributes: false } => {
-                json!({ "m2m:rrl": { "rrf": references() } })
-            }
-            ResultContent::References { has_attributes: true } => {
-                attributes.insert("ch".to_owned(), references().into());
-                json!({ name: attributes })
-            }
-            ResultContent::Nested { has_attributes } => {
-                if !has_attributes {
-                    attributes.clear();
-                }
-                let read = stream::iter(paths.clone()).map(|path| self.descendant(view, path, entity));
-                let shown: Vec<_> = read.buffered(READ_AT_ONCE).try_collect().await?;
-                json!({ name: nest(path, attributes, shown.into_iter().flatten().collect()) })
-            }
-            ResultContent::Resource | ResultContent::Addresses => json!({ name: attributes }),
-        };
-        Ok(Answer { is_partial, ..Answer::ok(content) })
+        Ok(Answer::ok(content).about(path).continued_at(next_offset))
     }
 
-    /// Reads a descendant; `None` if it is gone, or this client may not read it.
-    async fn descendant(
-        &self,
-        view: View<'_>,
-        path: Path,
-        entity: &Entity,
-    ) -> Result<Option<(Path, Shown)>, Answer> {
-        let answer = self.read(&path, entity).await;
-        match self.shown(view, &path, answer).await {
-            Ok(shown) => Ok(Some((path, named(shown)?))),
-            Err(refused) if matches!(refused.code, 4004 | 4103) => Ok(None),
-            Err(failed) => Err(failed),
+    async fn own(&self, address: &Address) -> Result<Descendant, Answer> {
+        if address.is_cse_base() {
+            let attributes = self.cse.attributes(self.parameters.is_old);
+            return Ok(Descendant { path: Path::scl_base(), name: "m2m:cb".to_owned(), attributes });
         }
+        if address.names.iter().any(|name| name == "fopt") || is_fan_out_point(&address.start) {
+            return Err(Answer::refusal(
+                Code::NOT_IMPLEMENTED,
+                "rcn: through fopt there are 1, 6 and discovery",
+            ));
+        }
+        let view = self.view(self.read(address).await)?;
+        let (path, name, attributes) = self.shown(&view)?;
+        Ok(Descendant { path, name, attributes })
+    }
+
+    async fn descendants(&self, path: &Path) -> Result<Matches, Answer> {
+        let filter = &self.parameters.filter;
+        let mut search = self.request(Method::Retrieve, Purpose::Search);
+        if let Some(onem2m) = &mut search.onem2m {
+            let is_paged = filter.results_max.is_some() || filter.skipped > 0 || filter.newest.is_some();
+            if self.parameters.is_old && !is_paged {
+                onem2m.filter.push(("la".to_owned(), OLD_INSTANCES.to_string()));
+            }
+            let most = filter.results_max.unwrap_or(usize::MAX).min(DESCENDANTS_MAX);
+            onem2m.filter.push(("lim".to_owned(), most.to_string()));
+        }
+        self.matches(&self.view(self.cse.send(&path.clone().into(), search).await)?).await
     }
 }
 
-/// Takes a representation apart: `{"m2m:cnt": {...}}`.
-fn named(shown: Value) -> Result<Shown, Answer> {
-    if let Value::Object(shown) = shown
-        && let Some((name, Value::Object(attributes))) = shown.into_iter().next()
-    {
-        return Ok((name, attributes));
-    }
-    Err(Answer::not_implemented("this resource has no descendants"))
-}
-
-/// Puts each resource into the next one above it that is shown, the oldest first.
-fn nest(root: &Path, attributes: Map<String, Value>, resources: Vec<(Path, Shown)>) -> Map<String, Value> {
-    // From the innermost outwards: each is complete when it is put into another one.
-    let place = |(path, (_, shown)): &(Path, Shown)| {
-        let creation_time = shown.get("ct").and_then(Value::as_str).unwrap_or_default().to_owned();
-        (Reverse(path.segments().len()), creation_time, path.clone())
-    };
-    let mut order: Vec<_> = resources.iter().map(place).collect();
-    order.sort_unstable();
-    let mut rest: BTreeMap<Path, Shown> = resources.into_iter().collect();
-    rest.insert(root.clone(), (String::new(), attributes));
-    for (_, _, path) in order {
-        let Some((name, resource)) = rest.remove(&path) else { continue };
-        let next = std::iter::successors(path.parent(), Path::parent).find(|above| rest.contains_key(above));
-        if let Some((_, above)) = next.and_then(|next| rest.get_mut(&next))
-            && let Value::Array(children) = above.entry(name).or_insert_with(|| json!([]))
-        {
-            children.push(resource.into());
-        }
-    }
-    rest.remove(root).map(|(_, attributes)| attributes).unwrap_or_default()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn children_are_in_their_parents_from_old_to_new() {
-        let resource = |path: &str, name: &str, created: &str| {
-            let Value::Object(shown) = json!({ "ct": created }) else { unreachable!("an object") };
-            (Path::parse(path).expect("a path"), (name.to_owned(), shown))
-        };
-        let root = Path::parse("applications/a").expect("a path");
-        let nested = nest(
-            &root,
-            Map::new(),
-            vec![
-                resource("applications/a/containers/c", "m2m:cnt", "2"),
-                resource("applications/a/containers/b", "m2m:cnt", "3"),
-                resource("applications/a/containers/c/contentInstances/x", "m2m:cin", "5"),
-                resource("applications/a/containers/c/contentInstances/y", "m2m:cin", "4"),
-                // Its container is not shown.
-                resource("applications/a/containers/d/contentInstances/z", "m2m:cin", "1"),
-            ],
-        );
-        let expected = json!({
-            "m2m:cnt": [{ "ct": "2", "m2m:cin": [{ "ct": "4" }, { "ct": "5" }] }, { "ct": "3" }],
-            "m2m:cin": [{ "ct": "1" }],
+/// Puts each descendant into the nearest one above it, and the others into `own`.
+fn nested(mut own: Map<String, Json>, mut descendants: Vec<Descendant>) -> Map<String, Json> {
+    // The deepest first, so that each is complete when it is moved. Siblings keep their order.
+    descendants.sort_by_key(|descendant| std::cmp::Reverse(descendant.path.segments().len()));
+    let paths: Vec<Path> = descendants.iter().map(|descendant| descendant.path.clone()).collect();
+    let mut open: HashMap<Path, Descendant> =
+        descendants.into_iter().map(|descendant| (descendant.path.clone(), descendant)).collect();
+    for path in paths {
+        let Some(Descendant { name, attributes, .. }) = open.remove(&path) else { continue };
+        let mut ancestors = std::iter::successors(Some(parent(&path)), |above| {
+            (!above.segments().is_empty()).then(|| parent(above))
         });
-        assert_eq!(Value::from(nested), expected);
+        let holder = ancestors.find(|above| open.contains_key(above)).and_then(|above| open.get_mut(&above));
+        append(holder.map_or(&mut own, |holder| &mut holder.attributes), name, attributes);
+    }
+    own
+}
+
+/// Returns the flat lists that the scripts of an older server read.
+fn newest_first(descendants: Vec<Descendant>) -> Json {
+    let mut lists = Map::new();
+    for Descendant { name, attributes, .. } in descendants.into_iter().rev() {
+        append(&mut lists, name, attributes);
+    }
+    json!({ "m2m:rsp": lists })
+}
+
+fn append(holder: &mut Map<String, Json>, name: String, attributes: Map<String, Json>) {
+    if let Json::Array(list) = holder.entry(name).or_insert_with(|| Json::Array(Vec::new())) {
+        list.push(attributes.into());
     }
 }

@@ -1,209 +1,134 @@
-//! Creates, changes and deletes resources that oneM2M and ETSI M2M both have.
+//! CREATE, UPDATE and DELETE.
 
 use super::{
-    OneM2m,
-    address::{Target, likely_path},
-    answer::Answer,
+    Call,
+    address::Address,
+    answer::{Answer, Code},
+    parameters::{Content, ResponseType},
 };
-use banyan_binding::Handler;
-use banyan_codec::onem2m::{View, changed_resource, new_resource, resource_id};
 use banyan_model::{
-    Body, Entity, Method, Path, Refusal, RequestPrimitive, ResourceType, ResponsePrimitive, StatusCode,
-    Value, primitive::Conditions,
+    Body, Method, Path, Representation, RequestPrimitive, ResourceType, StatusCode, Value,
+    onem2m::{
+        address, extra,
+        types::{Type, number},
+    },
+    onem2m_request::Purpose,
 };
-use http::{HeaderMap, header};
-use serde_json::Value as Json;
+use std::sync::Arc;
 
-/// `rcn` of an answer without content.
-const NOTHING: &str = "0";
-/// Number of times that a change is tried while others change the resource, too.
-const TRIES_MAX: usize = 8;
-
-impl OneM2m {
-    /// Creates a resource below the target.
-    pub(super) async fn create(
-        &self,
-        view: View<'_>,
-        (headers, query): (&HeaderMap, &str),
-        body: &[u8],
-        target: Target,
-        entity: &Entity,
-    ) -> Result<Answer, Answer> {
-        let shows_it = result_content(query, "1")? != NOTHING;
-        let number = type_of(headers)?;
-        let resource = new_resource(number, body, &self.scl)?;
-        let content = resource.get("content").cloned();
-        let answer = self
-            .at(target, |above| {
-                let collection = above.parent().and_then(|all| all.name().map(str::to_owned));
-                let is_below_container =
-                    matches!(collection.as_deref(), Some("containers" | "subcontainers"));
-                let collection = match (resource.resource_type, is_below_container) {
-                    (ResourceType::ContentInstance, true) => "contentInstances",
-                    (ResourceType::ContentInstance, false) => {
-                        let why = "ty=4: instances are created in a container";
-                        return Err(Answer::refusal(4108, http::StatusCode::FORBIDDEN, why));
-                    }
-                    (ResourceType::AccessRight, true) => {
-                        let why = "ty=1: policies are created in CSEBase or in an application";
-                        return Err(Answer::refusal(4108, http::StatusCode::FORBIDDEN, why));
-                    }
-                    (ResourceType::AccessRight, false) => "accessRights",
-                    (_, true) => "subcontainers",
-                    (_, false) => "containers",
-                };
-                Ok(RequestPrimitive {
-                    body: Body::Representation(resource.clone()),
-                    ..RequestPrimitive::new(Method::Create, above.child(collection), entity.clone())
-                })
-            })
-            .await?;
-        let created = answer.resource_uri.as_deref().and_then(|uri| self.scl.local_path(uri));
-        if answer.status == StatusCode::Conflict {
-            return Err(Refusal::new(answer.status, "rn: this name is taken").into());
+impl Call {
+    pub(super) async fn create(self, mut address: Address) -> Result<Answer, Answer> {
+        let head = &self.parameters.head;
+        let number = head.number.unwrap_or_default();
+        let mut resource =
+            self.dialect().new_resource(number, &self.body, head.name.as_deref(), &self.originator.id)?;
+        if let Some(application) = &self.originator.application {
+            resource
+                .attributes
+                .retain(|(name, value)| *name != extra::NAME || *value != Value::Text(application.clone()));
+            resource.set("appId", Value::Text(application.clone()));
+        } else if resource.get("id").is_none() && (address.is_cse_base() || number == number::SUBSCRIPTION) {
+            // The name decides about the shard, and a verification has it.
+            let prefix = Type::of(&resource).map_or("", |of| of.name);
+            resource.set("id", Value::Text(format!("{prefix}_{:016x}", rand::random::<u64>())));
         }
-        let (StatusCode::Created, Some(path)) = (answer.status, created) else {
-            return Err(Answer::from(Refusal::new(answer.status, answer.info)).to(entity));
-        };
-        let shown = match answer.body {
-            _ if !shows_it => Json::Null,
-            // The answer leaves out what the client has sent.
-            Body::Representation(mut shown) => {
-                if let (None, Some(content @ Value::Content(_))) = (shown.get("content"), content) {
-                    shown.set("content", content);
-                }
-                let answer = ResponsePrimitive {
-                    body: Body::Representation(shown),
-                    ..ResponsePrimitive::status(StatusCode::Ok)
-                };
-                self.shown(view, &path, answer).await?
-            }
-            _ => self.shown(view, &path, self.read(&path, entity).await).await?,
-        };
-        let location = Some(format!("/{}", resource_id(&path)));
-        Ok(Answer { code: 2001, status: http::StatusCode::CREATED, location, ..Answer::ok(shown) })
+        if address.is_cse_base() {
+            address = self.below_cse_base(&mut resource).await?.into();
+        }
+        self.write(Method::Create, address, resource).await
     }
 
-    /// Changes the attributes that the body names. ETSI M2M replaces all, so the others are sent as they are, and the change
-    /// counts only if nobody else has changed the resource since they were read.
-    pub(super) async fn update(
-        &self,
-        view: View<'_>,
-        query: &str,
-        body: &[u8],
-        target: Target,
-        entity: &Entity,
-    ) -> Result<Answer, Answer> {
-        let shows_it = result_content(query, "1")? != NOTHING;
-        if target == Target::CseBase {
-            return Err(Refusal::new(StatusCode::MethodNotAllowed, "CSEBase does not change").into());
+    pub(super) async fn update(self, address: Address) -> Result<Answer, Answer> {
+        let changes = self.dialect().changes(&self.body)?;
+        self.write(Method::Update, address, changes).await
+    }
+
+    /// Deletes the target. What the answer is to show is read before.
+    pub(super) async fn delete(&self, address: &Address) -> Result<Answer, Answer> {
+        let request = self.request(Method::Delete, Purpose::Operation);
+        if self.parameters.content == Content::Nothing {
+            return self.carry_out(address, request).await;
         }
-        let operator = Entity(self.scl.base.clone());
-        let (path, mut answer) = self.look_up(target, &operator).await;
-        for _ in 0..TRIES_MAX {
-            let Body::Representation(current) = &answer.body else {
-                return Err(Answer::from(Refusal::new(answer.status, answer.info)).to(entity));
+        self.refuse_non_blocking()?;
+        let location = self.cse.locate(address).await?;
+        if address::is_fan_out_point(&location.path) {
+            return Err(Answer::refusal(
+                Code::NOT_IMPLEMENTED,
+                "rcn: a DELETE through fopt answers without content",
+            ));
+        }
+        let shown = self.retrieve(address).await?;
+        // `la` may be another instance by now.
+        let target = shown.resource().map_or_else(|| address.clone(), |path| path.clone().into());
+        let deletion = self.carry_out(&target, request).await?;
+        Ok(shown.with_code(deletion.code))
+    }
+
+    /// Sends the request that the client has asked for, and returns its result.
+    pub(super) async fn carry_out(
+        &self,
+        address: &Address,
+        mut request: RequestPrimitive,
+    ) -> Result<Answer, Answer> {
+        request.group_request.clone_from(&self.parameters.head.group_request);
+        self.cse.forwarder.unreached.report_request(&self.originator.entity.0);
+        if self.parameters.response_type != ResponseType::Blocking {
+            return self.defer(address, request).await;
+        }
+        self.result(self.cse.send(address, request).await).await
+    }
+
+    /// Returns the target for a new child of CSEBase, whose id has to be final before the request finds its shard.
+    async fn below_cse_base(&self, resource: &mut Representation) -> Result<Path, Answer> {
+        let may_stand = Type::of(resource).is_some_and(|of| of.parents.contains(&number::CSE_BASE));
+        let collection =
+            address::collection_for(ResourceType::SclBase, resource.resource_type).filter(|_| may_stand);
+        let collection = collection.ok_or_else(|| self.wrong_parent())?;
+        let Some(name) = resource.text("id") else { return Ok(Path::scl_base().child(collection)) };
+        if resource.resource_type == ResourceType::Subscription {
+            return match self.cse.look_up(name).await {
+                Ok(_) => Err(Answer::refusal(Code::CONFLICT, format!("rn: {name} is taken"))),
+                Err(refusal) if refusal.status == StatusCode::NotFound => Ok(Path::scl_base()),
+                Err(failure) => Err((*failure).into()),
             };
-            let resource = changed_resource(current, body, &self.scl)?;
-            let conditions =
-                Conditions { if_match: answer.etag.into_iter().collect(), ..Conditions::default() };
-            let request = RequestPrimitive {
-                body: Body::Representation(resource),
-                conditions,
-                ..RequestPrimitive::new(Method::Update, path.clone(), entity.clone())
-            };
-            let updated = self.forwarder.handle(request).await;
-            match updated.status {
-                StatusCode::Ok if shows_it => {
-                    let shown = self.shown(view, &path, self.read(&path, entity).await).await;
-                    // Who may change a resource may not be allowed to read it.
-                    let shown = shown.unwrap_or(Json::Null);
-                    return Ok(Answer { code: 2004, ..Answer::ok(shown) });
-                }
-                StatusCode::Ok => return Ok(Answer { code: 2004, ..Answer::ok(Json::Null) }),
-                StatusCode::PreconditionFailed => answer = self.read(&path, &operator).await,
-                status => return Err(Answer::from(Refusal::new(status, updated.info)).to(entity)),
-            }
         }
-        Err(Refusal::new(StatusCode::ServiceUnavailable, "others change the resource all the time").into())
+        resource.set("id", Value::Text(address::id_of(collection, name)));
+        Ok(Path::scl_base().child(collection))
     }
 
-    /// Deletes the target.
-    pub(super) async fn delete(
-        &self,
-        query: &str,
-        target: Target,
-        entity: &Entity,
+    async fn write(
+        self,
+        method: Method,
+        address: Address,
+        mut resource: Representation,
     ) -> Result<Answer, Answer> {
-        if result_content(query, NOTHING)? != NOTHING {
-            return Err(Answer::not_implemented("rcn: a DELETE answers without content in this release"));
+        self.resolve_references(&address, &mut resource).await?;
+        if resource.get(extra::TARGETS).is_none() {
+            return self.send_resource(method, &address, resource).await;
         }
-        let delete = |path: &Path| Ok(RequestPrimitive::new(Method::Delete, path.clone(), entity.clone()));
-        let answer = self.at(target, delete).await?;
-        match answer.status {
-            StatusCode::Ok => Ok(Answer { code: 2002, ..Answer::ok(Json::Null) }),
-            status => Err(Answer::from(Refusal::new(status, answer.info)).to(entity)),
-        }
+        // A device with one thread answers the verification only after it has given up waiting for this answer.
+        let permit = Arc::clone(&self.cse.calling).try_acquire_owned();
+        let permit = permit.map_err(|_| Answer::busy("too many subscriptions are being verified"))?;
+        let verified = banyan_trace::within(banyan_trace::current(), async move {
+            self.verify(&address, &resource).await?;
+            drop(permit);
+            self.send_resource(method, &address, resource).await
+        });
+        tokio::spawn(verified)
+            .await
+            .unwrap_or_else(|failure| Err(Answer::refusal(Code::INTERNAL_ERROR, failure.to_string())))
     }
 
-    /// Sends a request to the target. A name may stand in several collections, so the likely one is tried first.
-    async fn at(
+    async fn send_resource(
         &self,
-        target: Target,
-        request: impl Fn(&Path) -> Result<RequestPrimitive, Answer>,
-    ) -> Result<ResponsePrimitive, Answer> {
-        let names = match target {
-            Target::CseBase => return Ok(self.forwarder.handle(request(&Path::scl_base())?).await),
-            Target::Identified(path, None) => return Ok(self.forwarder.handle(request(&path)?).await),
-            Target::Identified(path, Some(instance)) => {
-                let path = path.child("contentInstances").child(instance);
-                return Ok(self.forwarder.handle(request(&path)?).await);
-            }
-            Target::Named(names) => names,
+        method: Method,
+        address: &Address,
+        resource: Representation,
+    ) -> Result<Answer, Answer> {
+        let request = RequestPrimitive {
+            body: Body::Representation(resource),
+            ..self.request(method, Purpose::Operation)
         };
-        let likely = likely_path(&names);
-        let answer = self.forwarder.handle(request(&likely)?).await;
-        if answer.status != StatusCode::NotFound {
-            return Ok(answer);
-        }
-        let (path, _) = self.find(&names, &Entity(self.scl.base.clone())).await;
-        if path == likely { Ok(answer) } else { Ok(self.forwarder.handle(request(&path)?).await) }
-    }
-}
-
-/// Returns `rcn`, the only parameter that a change may have.
-fn result_content(query: &str, default: &str) -> Result<String, Answer> {
-    let mut content = default.to_owned();
-    for (name, value) in form_urlencoded::parse(query.as_bytes()) {
-        match (&*name, &*value) {
-            ("", _) => {}
-            ("rcn", "0" | "1") => content = value.into_owned(),
-            _ => {
-                let why = format!("{name}={value}: not implemented in this release");
-                return Err(Answer::not_implemented(&why));
-            }
-        }
-    }
-    Ok(content)
-}
-
-/// Returns the number of the type that a body has: `application/json;ty=3`.
-fn type_of(headers: &HeaderMap) -> Result<u32, Answer> {
-    let content_type =
-        headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
-    if content_type.contains("xml") || content_type.contains("cbor") {
-        return Err(Answer::refusal(
-            4015,
-            http::StatusCode::UNSUPPORTED_MEDIA_TYPE,
-            "Content-Type: JSON only",
-        ));
-    }
-    let parameters = content_type.split(';').skip(1).filter_map(|parameter| parameter.split_once('='));
-    let mut numbers =
-        parameters.filter(|(name, _)| name.trim() == "ty").map(|(_, number)| number.trim().parse());
-    match numbers.next() {
-        Some(Ok(number)) => Ok(number),
-        Some(Err(_)) => Err(Answer::wrong("Content-Type: ty is no number of a type")),
-        None => Err(Answer::wrong("Content-Type: has no type; send application/json;ty=3 for a container")),
+        self.carry_out(address, request).await
     }
 }

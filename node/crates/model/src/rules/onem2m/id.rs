@@ -5,13 +5,15 @@
 //! - The resource-ID of everything else is its path: a letter for each collection, and the names, escaped, joined by dots.
 //!   `/applications/meter/containers/power` is `a.meter.c.power`, its 31st instance `a.meter.c.power.i.1f`.
 
-use banyan_model::{
-    Path,
+use super::address;
+use crate::{
+    Entity, Path, Scl,
+    group::MEMBERS_CONTENT,
     record::{instance_id, instance_sequence},
 };
 
 /// Collections with their letters. Both are stored by clients: never change or reuse a letter.
-const COLLECTIONS: [(&str, char); 16] = [
+const COLLECTIONS: [(&str, char); 17] = [
     ("accessRights", 'r'),
     ("applications", 'a'),
     ("attachedDevices", 'd'),
@@ -25,6 +27,7 @@ const COLLECTIONS: [(&str, char); 16] = [
     ("membersContent", 'f'),
     ("mgmtObjs", 'm'),
     ("notificationChannels", 'h'),
+    ("sclAnncs", 'x'),
     ("scls", 's'),
     ("subcontainers", 'b'),
     ("subscriptions", 'u'),
@@ -50,7 +53,7 @@ pub fn ae_id(application: &str) -> String {
         && !application.starts_with(FOREIGN)
         && application != ADMINISTRATOR
         && application.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c));
-    if is_own { application.to_owned() } else { format!("{FOREIGN}{}", escaped(application)) }
+    if is_own { application.to_owned() } else { FOREIGN.chars().chain(escaped(application)).collect() }
 }
 
 /// Returns the id of the application with an AE-ID; `None` for texts that are none.
@@ -70,25 +73,34 @@ pub fn resource_id(path: &Path) -> String {
     {
         return ae_id(application);
     }
-    let mut parts = Vec::new();
+    let mut id = String::with_capacity(64);
     let mut before = None;
     for segment in path.segments() {
+        if !id.is_empty() {
+            id.push('.');
+        }
         let letter = COLLECTIONS.iter().find(|(name, _)| before.is_none() && name == segment);
-        parts.push(match (letter, before) {
-            (Some((_, letter)), _) => letter.to_string(),
+        match (letter, before) {
+            (Some((_, letter)), _) => id.push(*letter),
             (None, Some(INSTANCES)) => match instance_sequence(segment) {
-                Some(sequence) => format!("{sequence:x}"),
-                None => format!("-{}", escaped(segment)),
+                Some(sequence) => id.push_str(&format!("{sequence:x}")),
+                None => id.extend(std::iter::once('-').chain(escaped(segment))),
             },
             // A letter alone stands for a collection here.
             (None, None) if matches!(segment.as_bytes(), [b'a'..=b'z']) => {
-                format!("_{:02x}", segment.as_bytes()[0])
+                id.extend(segment.bytes().flat_map(escape))
             }
-            (None, _) => escaped(segment),
-        });
+            (None, _) => id.extend(escaped(segment)),
+        }
         before = letter.map(|(_, letter)| *letter);
     }
-    parts.join(".")
+    id
+}
+
+/// Returns the resource-ID of what stands at a path below sclBase; `None` if oneM2M does not see it, as a collection.
+pub fn of_visible(path: &Path) -> Option<String> {
+    let is_virtual = matches!(address::in_container(path), Some((_, "latest" | "oldest")));
+    (!is_virtual && !address::steps(path)?.is_empty()).then(|| resource_id(path))
 }
 
 /// Returns the path of a resource-ID; `None` if it is none of ours.
@@ -122,17 +134,73 @@ pub fn path_of(resource_id: &str) -> Option<Path> {
     (is_below_collection && self::resource_id(&path) == resource_id).then_some(path)
 }
 
-/// Writes each octet that is no letter, digit or hyphen as `_` and two hexadecimal digits.
-fn escaped(name: &str) -> String {
-    let mut text = String::with_capacity(name.len());
-    for octet in name.bytes() {
-        if octet.is_ascii_alphanumeric() || octet == b'-' {
-            text.push(char::from(octet));
-        } else {
-            text.push_str(&format!("_{octet:02x}"));
+/// Returns a reference of this SCL in the words of oneM2M, and any other as it is. `cse`: the resource-ID of CSEBase.
+pub fn reference(scl: &Scl, cse: &str, uri: &str) -> String {
+    let Some(path) = scl.local_path(uri) else { return uri.to_owned() };
+    let (resource, virtual_child) = match path.segments() {
+        [] => return cse.to_owned(),
+        [group @ .., last] if last == MEMBERS_CONTENT => (group, "/fopt"),
+        [container @ .., all, last] if all == "contentInstances" && last == "latest" => (container, "/la"),
+        [container @ .., all, last] if all == "contentInstances" && last == "oldest" => (container, "/ol"),
+        [container @ .., last] if last == "contentInstances" => (container, ""),
+        resource => (resource, ""),
+    };
+    resource_id(&Path::from_segments(resource.to_vec())) + virtual_child
+}
+
+/// Returns the id by which oneM2M knows a requestingEntity: an AE-ID, the CSE-ID of a registered SCL, or both for an
+/// application of that SCL. Any other entity keeps its URI.
+pub fn originator(scl: &Scl, entity: &str) -> String {
+    match scl.local_path(entity).as_ref().map(Path::segments) {
+        Some([]) => ADMINISTRATOR.to_owned(),
+        Some([applications, id]) if applications == "applications" => ae_id(id),
+        Some([scls, id]) if scls == "scls" => format!("/{id}"),
+        Some([scls, id, applications, application]) if scls == "scls" && applications == "applications" => {
+            format!("/{id}/{}", ae_id(application))
         }
+        _ => entity.to_owned(),
     }
-    text
+}
+
+/// Returns the entity that an originator means; `None` if the text has no form of one. An id that is no AE-ID counts as that
+/// of an application, as it does in `From`.
+pub fn entity(scl: &Scl, names: &CseNames, originator: &str) -> Option<Entity> {
+    let application = |stem: &str| application_id(stem).unwrap_or_else(|| stem.to_owned());
+    let parts: Vec<&str> = within_provider(originator).split('/').collect();
+    let segments = match parts.as_slice() {
+        [ADMINISTRATOR] => Vec::new(),
+        ["", cse] | ["", cse, ADMINISTRATOR] if *cse == names.id => Vec::new(),
+        [stem] => vec!["applications".to_owned(), application(stem)],
+        ["", cse, stem] if *cse == names.id => vec!["applications".to_owned(), application(stem)],
+        // Such an AE-ID is unique at the provider.
+        ["", stem] if stem.starts_with('S') => vec!["applications".to_owned(), application(stem)],
+        ["", cse] => vec!["scls".to_owned(), (*cse).to_owned()],
+        ["", cse, stem] => {
+            vec!["scls".to_owned(), (*cse).to_owned(), "applications".to_owned(), application(stem)]
+        }
+        _ => return None,
+    };
+    let path = Path::from_segments(segments);
+    path.is_sound().then(|| Entity(scl.address(&path)))
+}
+
+/// Returns an id or address without the provider before it: `//acme.example.com/id-in` is `/id-in`.
+pub fn within_provider(id: &str) -> &str {
+    id.strip_prefix("//").and_then(|rest| Some(&rest[rest.find('/')?..])).unwrap_or(id)
+}
+
+/// Writes each octet that is no letter, digit or hyphen as `_` and two hexadecimal digits.
+fn escaped(name: &str) -> impl Iterator<Item = char> {
+    name.bytes().flat_map(|octet| {
+        let is_plain = octet.is_ascii_alphanumeric() || octet == b'-';
+        let (characters, count) = if is_plain { ([char::from(octet); 3], 1) } else { (escape(octet), 3) };
+        characters.into_iter().take(count)
+    })
+}
+
+fn escape(octet: u8) -> [char; 3] {
+    let digit = |value: u8| char::from(b"0123456789abcdef"[usize::from(value)]);
+    ['_', digit(octet >> 4), digit(octet & 15)]
 }
 
 fn unescaped(text: &str) -> Option<String> {
@@ -197,6 +265,42 @@ mod tests {
             "c.x.i.zz",
         ] {
             assert_eq!(path_of(strange), None, "{strange}");
+        }
+    }
+
+    #[test]
+    fn only_resources_are_shown_with_an_id() {
+        assert_eq!(of_visible(&path("containers/power")).as_deref(), Some("c.power"));
+        for hidden in [
+            "",
+            "containers",
+            "containers/power/contentInstances/latest",
+            "scls/mgmtObjs",
+            "scls/gw/m2mPocs/p",
+        ] {
+            assert_eq!(of_visible(&path(hidden)), None, "{hidden}");
+        }
+    }
+
+    #[test]
+    fn an_originator_means_one_entity() {
+        let scl = crate::fixture::scl();
+        let names = CseNames { name: "cse-in".to_owned(), id: "id-in".to_owned() };
+        for (forms, address) in [
+            (&["Cmeter", "/id-in/Cmeter", "//acme.example.com/id-in/Cmeter"][..], "/m2m/applications/Cmeter"),
+            (&["Cetsi-meter", "meter"], "/m2m/applications/meter"),
+            (&["S1", "/S1"], "/m2m/applications/S1"),
+            (&["CAdmin", "/id-in", "/id-in/CAdmin"], "/m2m"),
+            (&["/gw"], "/m2m/scls/gw"),
+            (&["/gw/Cmeter"], "/m2m/scls/gw/applications/Cmeter"),
+        ] {
+            for form in forms {
+                assert_eq!(entity(&scl, &names, form), Some(Entity(address.to_owned())), "{form}");
+            }
+            assert_eq!(originator(&scl, address), forms[0]);
+        }
+        for strange in ["", "/", "a/b", "/gw/a/b", "..", "/id-in/"] {
+            assert_eq!(entity(&scl, &names, strange), None, "{strange}");
         }
     }
 

@@ -1,0 +1,27 @@
+//! oneM2M: the transcripts in `onem2m/cases`, and what needs a fault or a proof.
+
+mod faults;
+mod proof;
+mod transcript;
+
+use std::path::Path;
+use std::time::Duration;
+
+use cluster_tests::cluster::Config;
+use futures_util::future::join_all;
+
+use crate::support::{beside, cluster};
+
+#[test]
+fn every_transcript_of_onem2m_is_answered_as_written() {
+    beside(Duration::from_secs(240), || async {
+        let cluster = cluster(Config { onem2m: true, ..Config::default() }).await;
+        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/onem2m/cases");
+        let files = std::fs::read_dir(folder).expect("the folder is there");
+        let files: Vec<_> = files.map(|file| file.expect("readable").path()).collect();
+        assert!(!files.is_empty());
+        let edges = cluster.edges();
+        let faults = join_all(files.iter().map(|file| transcript::play(file, &edges))).await.concat();
+        assert!(faults.is_empty(), "{} steps failed:\n{}", faults.len(), faults.join("\n"));
+    });
+}

@@ -1,0 +1,159 @@
+//! Plays a transcript. Each line is a step, and the edges take turns:
+//!
+//! ```text
+//! [soon] WHO METHOD[;ty] /PATH [Header:value ...] [BODY] => CODE [header:pattern ...] [JSON | text, !text, ...]
+//! notified /PATH => JSON
+//! quiet /PATH
+//! ```
+//!
+//! `WHO` is an origin of release 3, `old:` and an origin without a release and a request id, `etsi:` and a `From`, or `-` for no
+//! header at all; for the last two `CODE` is the status of HTTP. `soon` repeats a step until it passes. `notified` takes the next
+//! request that came to `$URL/PATH`; `quiet` demands that no other is there.
+//!
+//! An answer has to contain the JSON: `null` is a member that is missing, `*` in a text stands for any characters, and `"?NAME"`
+//! keeps a text as `$NAME`. Else it has to contain each text, and none with `!` before it.
+
+use std::collections::HashMap;
+use std::fmt::Write;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use banyan_model::onem2m::filter::fits;
+use cluster_tests::onem2m::Application;
+use cluster_tests::subscriber::Subscriber;
+use serde_json::Value as Json;
+use tokio::time::sleep;
+
+const PATIENCE: Duration = Duration::from_secs(20);
+/// Time in which a notification that should not come would have come.
+const QUIET: Duration = Duration::from_millis(500);
+
+struct Player {
+    receiver: Subscriber,
+    /// Number of notifications taken, by path.
+    taken: HashMap<String, usize>,
+    variables: Vec<(String, String)>,
+}
+
+/// Returns the steps that failed.
+pub(super) async fn play(file: &Path, edges: &[String]) -> Vec<String> {
+    let receiver = Subscriber::start().await;
+    let variables = vec![("$URL".to_owned(), receiver.contact(""))];
+    let mut player = Player { receiver, taken: HashMap::new(), variables };
+    let text = std::fs::read_to_string(file).expect("a transcript");
+    let mut faults = Vec::new();
+    for (at, line) in text.lines().enumerate().filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
+    {
+        let line = player
+            .variables
+            .iter()
+            .rev()
+            .fold(line.to_owned(), |line, (name, value)| line.replace(name, value));
+        let (step, deadline) = line
+            .strip_prefix("soon ")
+            .map_or((&*line, Instant::now()), |step| (step, Instant::now() + PATIENCE));
+        while let Err(fault) = player.step(step, &edges[at % edges.len()]).await {
+            if Instant::now() >= deadline {
+                faults.push(format!(
+                    "{}:{}: {step}\n    but: {fault}",
+                    file.file_name().expect("a name").display(),
+                    at + 1
+                ));
+                break;
+            }
+            sleep(Duration::from_millis(50)).await;
+        }
+    }
+    faults
+}
+
+impl Player {
+    async fn step(&mut self, step: &str, edge: &str) -> Result<(), String> {
+        let (action, expected) = step.split_once(" => ").unwrap_or((step, ""));
+        let (who, request) = action.split_once(' ').ok_or("no step")?;
+        if who == "notified" || who == "quiet" {
+            let taken = self.taken.entry(request.to_owned()).or_default();
+            let within = if who == "quiet" { QUIET } else { PATIENCE };
+            return match (self.receiver.wait(request, within, |all| all.len() > *taken).await, who) {
+                (Ok(all), "notified") => {
+                    *taken += 1;
+                    let body = &all[*taken - 1].body;
+                    self.compare(expected, body)
+                }
+                (Ok(all), _) => Err(all[*taken].body.clone()),
+                (Err(_), "quiet") => Ok(()),
+                (Err(_), _) => Err("nothing came".to_owned()),
+            };
+        }
+        let (head, body) = request.split_at(request.find(['{', '<']).unwrap_or(request.len()));
+        let mut words = head.split_whitespace();
+        let (method, path) = words.next().zip(words.next()).ok_or("no request")?;
+        let (method, number) = method
+            .split_once(';')
+            .map_or((method, String::new()), |(method, ty)| (method, format!(";ty={ty}")));
+        let mut headers = words.fold(String::new(), |lines, header| lines + header + "\r\n");
+        if !headers.contains("Content-Type") && (!body.is_empty() || !number.is_empty()) {
+            let format = if body.starts_with('<') { "xml" } else { "json" };
+            write!(headers, "Content-Type: application/{format}{number}\r\n").expect("a text takes it");
+        }
+        let (mut client, is_http) = match who.split_once(':') {
+            Some(("old", origin)) => {
+                (Application::with_headers(edge, format!("X-M2M-Origin: {origin}\r\n")), false)
+            }
+            Some(("etsi", from)) => (Application::with_headers(edge, format!("From: {from}\r\n")), true),
+            _ if who == "-" => (Application::with_headers(edge, String::new()), true),
+            _ => (Application::new(edge, who), false),
+        };
+        let response =
+            client.send(method, &path[1..], &headers, body).await.map_err(|error| error.to_string())?;
+        let (code, mut expected) = expected.split_once(' ').unwrap_or((expected, ""));
+        let actual = if is_http { response.status } else { response.code };
+        if actual.to_string() != code {
+            return Err(format!("{actual} {}", response.text));
+        }
+        while expected.starts_with("x-m2m-") || expected.starts_with("content-") {
+            let (header, rest) = expected.split_once(' ').unwrap_or((expected, ""));
+            let (name, pattern) = header.split_once(':').ok_or("no header")?;
+            let value =
+                response.headers.iter().find(|(known, _)| known == name).map_or("", |(_, value)| value);
+            if !fits(pattern, value) {
+                return Err(format!("{name}: {value}"));
+            }
+            expected = rest;
+        }
+        self.compare(expected, &response.text)
+    }
+
+    fn compare(&mut self, expected: &str, actual: &str) -> Result<(), String> {
+        let is_there = if expected.starts_with('{') {
+            let expected =
+                serde_json::from_str(expected).map_err(|error| format!("the transcript: {error}"))?;
+            self.contains(&serde_json::from_str(actual).unwrap_or_default(), &expected)
+        } else {
+            expected.split(", ").all(|text| {
+                text.strip_prefix('!').map_or(actual.contains(text), |text| !actual.contains(text))
+            })
+        };
+        if is_there { Ok(()) } else { Err(actual.to_owned()) }
+    }
+
+    fn contains(&mut self, actual: &Json, expected: &Json) -> bool {
+        match (actual, expected) {
+            (Json::Object(_), Json::Object(members)) => {
+                members.iter().all(|(name, member)| self.contains(&actual[name], member))
+            }
+            (Json::Array(actual), Json::Array(items)) => {
+                actual.len() == items.len()
+                    && actual.iter().zip(items).all(|(actual, item)| self.contains(actual, item))
+            }
+            (Json::String(actual), Json::String(pattern)) => match pattern.strip_prefix('?') {
+                Some(name) => {
+                    self.variables.push((format!("${name}"), actual.clone()));
+                    true
+                }
+                None => fits(pattern, actual),
+            },
+            _ => actual == expected,
+        }
+    }
+}

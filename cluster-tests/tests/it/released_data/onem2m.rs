@@ -1,0 +1,77 @@
+//! What a release has stored, read by oneM2M: each resource has its id, and the ids that it names lead somewhere.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use banyan_model::{
+    Path,
+    onem2m::id::resource_id,
+    tables::{Category, TYPES},
+};
+use cluster_tests::onem2m::Application;
+use serde_json::Value as Json;
+
+use super::EDGE;
+
+/// Types that oneM2M does not have. Parameters are part of their management object there.
+const ONLY_ETSI: [&str; 3] = ["m2mPoc", "communicationChannel", "parameters"];
+
+pub(super) async fn check(text: &str) {
+    let mut administrator = Application::new(EDGE, "CAdmin");
+    // The cluster begins to use the feature a moment after its start.
+    while administrator.retrieve("cse-in?fu=1").await.expect("an answer").status == 503 {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    let mut read = async |address: &str| administrator.retrieve(address).await.expect("an answer");
+    let mut types = BTreeSet::new();
+    for line in text.lines() {
+        let (address, document) = line.split_once(' ').expect("a path and a document");
+        let Some(path) = address.strip_prefix("/m2m/").and_then(Path::parse) else { continue };
+        let name = document
+            .split("<m2m:")
+            .nth(1)
+            .and_then(|rest| rest.split([' ', '>', '/']).next())
+            .expect("an element");
+        let id = resource_id(&path);
+        let response = read(&id).await;
+        let category = TYPES.iter().find(|of| of.name == name).map(|of| of.category);
+        let is_hidden = ONLY_ETSI.contains(&name)
+            || matches!(category, Some(Category::Collection | Category::MgmtParameters));
+        if is_hidden && name != "contentInstances" {
+            assert_eq!(response.code, 4004, "{address}: {}", response.text);
+            continue;
+        }
+        assert_eq!(response.code, 2000, "{address}: {}", response.text);
+        let content = response.content();
+        let (of, resource) =
+            content.as_object().and_then(|members| members.iter().next()).expect("one member");
+        assert!(resource["ri"] == id || name == "contentInstances", "{address}: {content}");
+        for link in [&resource["pi"]].into_iter().chain(resource["acpi"].as_array().into_iter().flatten()) {
+            let link = link.as_str().expect("an id");
+            assert_eq!(read(link).await.code, 2000, "{link} of {id}");
+        }
+        types.insert(of.clone());
+    }
+    assert!(types.len() > 20, "{types:?}");
+
+    let texts =
+        |list: &Json| -> BTreeSet<String> { serde_json::from_value(list.clone()).expect("a list of texts") };
+    let addresses = texts(&read("cse-in?fu=1").await.expect(2000)["m2m:uril"]);
+    assert!(addresses.len() > 20, "{addresses:?}");
+    for address in &addresses {
+        assert_eq!(read(&address.replace(' ', "%20")).await.code, 2000, "{address}");
+    }
+    let ids = texts(&read("cse-in?fu=1&drt=2").await.expect(2000)["m2m:uril"]);
+    let mut nested = BTreeSet::new();
+    collect_ids(&read("cse-in?rcn=8").await.expect(2000)["m2m:cb"], &mut nested);
+    assert_eq!(nested, ids);
+}
+
+/// Collects the ids of all resources below one.
+fn collect_ids(shown: &Json, ids: &mut BTreeSet<String>) {
+    let members = shown.as_object().into_iter().flatten().filter(|(name, _)| name.starts_with("m2m:"));
+    for child in members.flat_map(|(_, children)| children.as_array().into_iter().flatten()) {
+        ids.extend(child["ri"].as_str().map(str::to_owned));
+        collect_ids(child, ids);
+    }
+}

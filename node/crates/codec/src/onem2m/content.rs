@@ -1,0 +1,85 @@
+//! `con` and `cnf` of an instance. It is stored as ETSI clients want it: the octets, and their media type.
+
+use super::{
+    Dialect,
+    body::{Attributes, parsed},
+    values::is_writable,
+};
+use banyan_model::{
+    Refusal, Representation, Value,
+    onem2m::extra,
+    value::{Content, ContentForm},
+};
+use base64::{Engine, prelude::BASE64_STANDARD};
+use serde_json::Value as Json;
+
+impl Dialect<'_> {
+    /// Sets the content of a new instance. `cnf` is kept only if it does not follow from the content.
+    pub(super) fn content(
+        &self,
+        attributes: &Attributes<'_>,
+        instance: &mut Representation,
+    ) -> Result<(), Refusal> {
+        let raw = attributes.get("con").ok_or_else(|| Refusal::attribute("con", "is missing"))?;
+        let format = instance.text("cnf").unwrap_or_default();
+        let media_type = format
+            .split(':')
+            .next()
+            .filter(|name| name.contains('/') && name.chars().all(|c| matches!(c, ' '..='~')));
+        if media_type.is_none() && !format.is_empty() && !self.is_old {
+            return Err(Refusal::attribute("cnf", "is no media type with an encoding, such as text/plain:0"));
+        }
+        let value = parsed("con", raw)?;
+        let default = if value.is_object() || value.is_array() { "application/json" } else { "text/plain" };
+        let content_type = Some(media_type.unwrap_or(default).to_owned());
+        let is_json = !value.is_string();
+        let bytes = match value {
+            Json::String(text) if is_base64(format) => BASE64_STANDARD
+                .decode(text)
+                .map_err(|_| Refusal::attribute("con", "is no Base64, as cnf says"))?,
+            Json::String(text) => text.into_bytes(),
+            // As it was sent, with all the digits of its numbers.
+            _ => raw.get().as_bytes().to_vec(),
+        };
+        let form = if std::str::from_utf8(&bytes).is_ok_and(is_writable) {
+            ContentForm::Text
+        } else {
+            ContentForm::Binary
+        };
+        let content = Content { content_type, bytes: bytes.into(), form };
+        if format == format_of(&content) {
+            instance.remove("cnf");
+        }
+        if is_json {
+            instance.set(extra::IS_JSON, Value::Bool(true));
+        }
+        instance.set("content", Value::Content(content));
+        Ok(())
+    }
+}
+
+/// Returns `con` and `cnf` of an instance.
+pub(super) fn shown(instance: &Representation, content: &Content) -> (Json, String) {
+    let format = instance.text("cnf").map_or_else(|| format_of(content), str::to_owned);
+    let value = extra::is_set(instance, extra::IS_JSON)
+        .then(|| serde_json::from_slice(&content.bytes).ok())
+        .flatten();
+    let value = value.unwrap_or_else(|| match std::str::from_utf8(&content.bytes) {
+        Ok(text) if !is_base64(&format) => text.into(),
+        _ => BASE64_STANDARD.encode(&content.bytes).into(),
+    });
+    (value, format)
+}
+
+/// Returns the `cnf` that follows from a content.
+fn format_of(Content { content_type, bytes, .. }: &Content) -> String {
+    let media_type = content_type.as_deref().unwrap_or("application/octet-stream");
+    // Parameters would end the media type here.
+    let media_type = media_type.split([';', ':']).next().unwrap_or_default().trim();
+    [media_type, if std::str::from_utf8(bytes).is_ok() { ":0" } else { ":2" }].concat()
+}
+
+/// Encoding 1 is Base64 of a text, 2 of octets; a class of security may follow.
+fn is_base64(format: &str) -> bool {
+    matches!(format.split(':').nth(1), Some("1" | "2"))
+}

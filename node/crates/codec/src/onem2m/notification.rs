@@ -1,0 +1,71 @@
+//! The bodies of notifications (docs/standard/onem2m/procedures.md 4).
+
+use super::Dialect;
+use banyan_model::{
+    Path, Representation,
+    onem2m::{
+        event::{Event, EventKind, EventResource},
+        extra,
+        id::resource_id,
+    },
+};
+use serde_json::{Value as Json, json};
+
+impl Dialect<'_> {
+    /// Returns the notification of events: `m2m:agn` for a batch, else `m2m:sgn` of the first.
+    pub fn notification(&self, events: &[Event], is_batch: bool) -> Json {
+        let mut notifications = events.iter().map(|event| self.of_event(event));
+        if is_batch {
+            json!({ "m2m:agn": { "m2m:sgn": notifications.collect::<Vec<_>>() } })
+        } else {
+            json!({ "m2m:sgn": notifications.next() })
+        }
+    }
+
+    /// Returns the request that asks a target whether it takes the notifications of a subscription.
+    pub fn verification(&self, subscription: &Path, root_name: Option<&str>, creator: &str) -> Json {
+        json!({ "m2m:sgn": { "sur": self.reference(subscription, root_name), "vrq": true, "cr": creator } })
+    }
+
+    fn of_event(&self, event: &Event) -> Json {
+        let subscription = &event.subscription;
+        let root_name = subscription.text(extra::ROOT_NAME);
+        let mut notification = json!({ "sur": self.reference(&self.path_of(subscription), root_name) });
+        if let Some(creator) = subscription.text("cr") {
+            notification["cr"] = creator.into();
+        }
+        let EventResource::View(view) = &event.resource else {
+            notification["sud"] = true.into();
+            return notification;
+        };
+        let representation = match (subscription.long("nct"), self.representation(view)) {
+            (Some(3), _) | (_, None) => {
+                json!({ "m2m:uri": self.reference(&self.path_of(view), view.text(extra::NAME).or(root_name)) })
+            }
+            (content, Some((_, name, mut attributes))) => {
+                if content == Some(2) && event.kind == EventKind::Updated {
+                    attributes.retain(|name, _| event.changed.contains(name) || name == "lt" || name == "st");
+                    for name in &event.changed {
+                        attributes.entry(name).or_insert(Json::Null);
+                    }
+                }
+                json!({ name: attributes })
+            }
+        };
+        notification["nev"] = json!({ "net": event.kind.number(), "rep": representation });
+        notification
+    }
+
+    /// Old clients take the name of a container from the address of its subscription.
+    fn reference(&self, path: &Path, root_name: Option<&str>) -> String {
+        if self.is_old {
+            self.structured_address(path, root_name)
+        } else {
+            format!("/{}/{}", self.names.id, resource_id(path))
+        }
+    }
+
+    fn path_of(&self, view: &Representation) -> Path {
+        view.text(extra::ADDRESS).and_then(|address| self.scl.local_path(address)).unwrap_or_default()
+    }
+}

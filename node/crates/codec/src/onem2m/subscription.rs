@@ -1,0 +1,114 @@
+//! The structured attributes of a subscription, and what the state machine needs of them.
+
+use super::{
+    Dialect,
+    body::{Attributes, parsed},
+    values::{members, not_implemented, text},
+};
+use banyan_model::{
+    Refusal, Representation, Value,
+    onem2m::{extra, filter::Filter},
+};
+use serde_json::{Value as Json, json};
+
+/// Members of `enc` that are conditions as in a filter.
+const CONDITIONS: [&str; 11] = ["crb", "cra", "ms", "us", "sts", "stb", "exb", "exa", "sza", "szb", "fo"];
+/// Maximum and default of the notifications in a batch.
+const BATCH_MAX: i64 = 1_000;
+/// Milliseconds for which a batch collects if the client does not say.
+const BATCH_DELAY: i64 = 60_000;
+
+impl Dialect<'_> {
+    /// Checks a subscription, and adds what follows from `enc`, `bn` and `rl`.
+    pub(super) fn subscription(
+        &self,
+        attributes: &Attributes<'_>,
+        subscription: &mut Representation,
+        is_new: bool,
+    ) -> Result<(), Refusal> {
+        let sent = |name: &str| attributes.get(name).map(|raw| parsed(name, raw)).transpose();
+        for (name, allowed) in [("nct", 1..=3), ("pn", 1..=2), (extra::COUNTER, 1..=i64::MAX)] {
+            if subscription.long(name).is_some_and(|number| !allowed.contains(&number)) {
+                return Err(Refusal::attribute(name, "has no such value"));
+            }
+        }
+        if let Some(criteria) = sent("enc")?.or(is_new.then_some(Json::Null)) {
+            self.criteria(&criteria, subscription)?;
+        }
+        if let Some(batch) = sent("bn")? {
+            let (size, delay) =
+                if batch.is_null() { (Value::Empty, Value::Empty) } else { self.batch(&batch)? };
+            subscription.set(extra::BATCH_SIZE, size);
+            subscription.set(extra::BATCH_DELAY, delay);
+        }
+        if let Some(limit) = sent("rl")? {
+            subscription.set(extra::PAUSE, if limit.is_null() { Value::Empty } else { self.pause(&limit)? });
+        }
+        if is_new && self.is_old {
+            subscription.set(extra::IS_OLD, Value::Bool(true));
+        }
+        Ok(())
+    }
+
+    fn criteria(&self, criteria: &Json, subscription: &mut Representation) -> Result<(), Refusal> {
+        let known = [&["net", "atr", "chty"][..], &CONDITIONS].concat();
+        let mut criteria = if criteria.is_null() {
+            Default::default()
+        } else {
+            members("enc", criteria, &known, &["om", "md"])?.clone()
+        };
+        let events = match criteria.get("net") {
+            Some(events) => self.numbers("net", events)?,
+            // The server that most old clients were written for tells new instances unasked.
+            None if self.is_old => vec![1, 3],
+            None => vec![1],
+        };
+        match events.iter().find(|event| !(1..=4).contains(*event)) {
+            Some(event @ 5..=8) => return Err(not_implemented(&format!("net: {event}"))),
+            Some(event) => {
+                return Err(Refusal::attribute("net", format_args!("{event} is no type of event")));
+            }
+            None if events.is_empty() => return Err(Refusal::attribute("net", "is an empty list")),
+            None => {}
+        }
+        if !self.is_old && subscription.long("nct") == Some(2) && events != [1] {
+            return Err(Refusal::attribute("nct", "2 shows what has changed, so it goes with net 1 only"));
+        }
+        let mut conditions = Vec::new();
+        for (name, value) in criteria.iter().filter(|(name, _)| CONDITIONS.contains(&name.as_str())) {
+            let value = if value.is_number() { value.to_string() } else { text(name, value)?.to_owned() };
+            conditions.push((name.clone(), value));
+        }
+        let child_types = criteria.get("chty").map_or(Ok(Vec::new()), |types| self.numbers("chty", types))?;
+        conditions.extend(child_types.iter().map(|number| ("ty".to_owned(), number.to_string())));
+        let filter = Filter::new(conditions)?;
+        let conditions = filter.parameters().iter().map(|(name, value)| format!("{name}={value}")).collect();
+        let watched = criteria.get("atr").map_or(Ok(Vec::new()), |names| self.texts("atr", names))?;
+        let list = |texts: Vec<String>| if texts.is_empty() { Value::Empty } else { Value::List(texts) };
+        subscription.set(extra::EVENTS, Value::Long(events.iter().fold(0, |bits, event| bits | 1 << event)));
+        subscription.set(extra::CRITERIA, list(conditions));
+        subscription.set(extra::WATCHED, list(watched));
+        criteria.insert("net".to_owned(), json!(events));
+        subscription.set("enc", Value::Text(Json::Object(criteria).to_string()));
+        Ok(())
+    }
+
+    /// Returns the size of a batch and its delay.
+    fn batch(&self, batch: &Json) -> Result<(Value, Value), Refusal> {
+        let batch = members("bn", batch, &["num", "dur"], &[])?;
+        let size = batch.get("num").map_or(Ok(BATCH_MAX), |size| self.number("num", size))?;
+        if !(1..=BATCH_MAX).contains(&size) {
+            return Err(Refusal::attribute("num", format_args!("is from 1 to {BATCH_MAX}")));
+        }
+        let delay = batch.get("dur").map_or(Ok(BATCH_DELAY), |delay| self.millis("dur", delay))?;
+        Ok((Value::Long(size), Value::Long(delay)))
+    }
+
+    /// Returns the time between two notifications that keeps them within a rate.
+    fn pause(&self, limit: &Json) -> Result<Value, Refusal> {
+        let limit = members("rl", limit, &["mnn", "tww"], &[])?;
+        let needed = |name| limit.get(name).ok_or_else(|| Refusal::attribute(name, "is missing in rl"));
+        let pause = self.millis("tww", needed("tww")?)?.checked_div(self.number("mnn", needed("mnn")?)?);
+        pause.map(Value::Long).ok_or_else(|| Refusal::attribute("mnn", "is 0"))
+    }
+}

@@ -1,0 +1,58 @@
+//! `[onem2m]`: the same tree for applications of oneM2M.
+
+use super::{Config, ConfigError};
+use banyan_model::onem2m::id::{self, CseNames};
+use documented::DocumentedFields;
+use serde::{Deserialize, Serialize};
+
+/// The tree as oneM2M has it, at `listen` and `listen_tls`. All edges need the same names, and clients keep them.
+#[derive(Clone, Debug, Deserialize, Serialize, DocumentedFields)]
+#[serde(deny_unknown_fields, default)]
+pub struct OneM2m {
+    /// Answer requests of oneM2M, and send its notifications. Default false.
+    pub enabled: bool,
+    /// The name of CSEBase, with which structured addresses begin. Default `cse-in`.
+    pub name: String,
+    /// The CSE-ID. Default `/id-in`.
+    pub id: String,
+    /// Every originator may do everything, as scripts for servers without access control expect. For trials; needs `open`.
+    /// Default false.
+    pub without_rights: bool,
+}
+
+impl Default for OneM2m {
+    fn default() -> OneM2m {
+        OneM2m { enabled: false, name: "cse-in".to_owned(), id: "/id-in".to_owned(), without_rights: false }
+    }
+}
+
+impl OneM2m {
+    /// Returns the names of the CSE.
+    pub fn names(&self) -> CseNames {
+        CseNames { name: self.name.clone(), id: self.id.trim_start_matches('/').to_owned() }
+    }
+
+    pub(super) fn check(&self, config: &Config) -> Result<(), ConfigError> {
+        let CseNames { name, id } = self.names();
+        for (setting, name) in [("onem2m.name", name), ("onem2m.id", id)] {
+            let is_name = name.starts_with(|c: char| c.is_ascii_alphanumeric())
+                && name.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c));
+            if !is_name {
+                return Err(ConfigError::Setting {
+                    setting,
+                    why: "begins with a letter or digit, and has only these and - . _",
+                });
+            }
+            if name.contains('.') && id::path_of(&name).is_some() {
+                return Err(ConfigError::Setting { setting, why: "has the form of a resource-ID" });
+            }
+        }
+        if self.without_rights && !config.open {
+            return Err(ConfigError::Setting {
+                setting: "onem2m.without_rights",
+                why: "needs `open`: it is for trials",
+            });
+        }
+        Ok(())
+    }
+}

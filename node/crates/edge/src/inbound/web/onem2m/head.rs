@@ -1,0 +1,136 @@
+//! What the request line and the headers say (docs/standard/onem2m/requests.md 3).
+
+use super::{
+    answer::{Answer, Code},
+    parameters::Operation,
+};
+use banyan_model::onem2m::{filter::parse_time, id::CseNames};
+use banyan_program::clock;
+use http::{HeaderMap, HeaderName, Method, header, request::Parts};
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+pub(super) const ORIGINATOR: HeaderName = HeaderName::from_static("x-m2m-origin");
+pub(super) const REQUEST_ID: HeaderName = HeaderName::from_static("x-m2m-ri");
+pub(super) const RELEASE: HeaderName = HeaderName::from_static("x-m2m-rvi");
+
+/// The parameters of a request as they were sent. A non-blocking request stores them, so no field may be renamed.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Head {
+    pub(super) operation: Operation,
+    /// The target, as an address of oneM2M.
+    pub(super) to: String,
+    pub(super) query: String,
+    /// The origin; once the originator is known, its id, so that no password is kept.
+    pub(super) from: String,
+    pub(super) request_id: Option<String>,
+    pub(super) release: Option<String>,
+    /// The number of the type to create.
+    pub(super) number: Option<u32>,
+    /// The name of what is created, for old clients.
+    pub(super) name: Option<String>,
+    pub(super) group_request: Option<String>,
+    /// Those who get the result of a non-blocking request.
+    pub(super) result_targets: Vec<String>,
+    /// The time that the request may wait.
+    #[serde(skip)]
+    pub(super) time_left: Option<Duration>,
+}
+
+impl Head {
+    pub(super) fn read(parts: &Parts, names: &CseNames) -> Result<Head, Answer> {
+        let headers = &parts.headers;
+        let owned = |name| Ok::<_, Answer>(text(headers, name)?.map(str::to_owned));
+        if text(headers, "accept")?.is_some_and(|accept| !accept.contains("json") && !accept.contains('*')) {
+            return Err(Answer::refusal(Code::NOT_ACCEPTABLE, "Accept: this server writes JSON only"));
+        }
+        if headers.contains_key("x-m2m-oet") {
+            return Err(Answer::refusal(
+                Code::NOT_IMPLEMENTED,
+                "X-M2M-OET: requests are carried out at once",
+            ));
+        }
+        if headers.get_all(header::VIA).iter().any(|via| via.as_bytes() == self::via(names).as_bytes()) {
+            return Err(Answer::wrong("Via: a notification of this CSE has come back to it"));
+        }
+        let number = match parts.method {
+            Method::POST | Method::PUT => type_number(text(headers, "content-type")?.unwrap_or_default())?,
+            _ => None,
+        };
+        let operation = match parts.method {
+            Method::GET | Method::HEAD => Operation::Retrieve,
+            Method::POST if number.is_some() => Operation::Create,
+            Method::POST => Operation::Notify,
+            Method::PUT => Operation::Update,
+            Method::DELETE => Operation::Delete,
+            _ => return Err(Answer::refusal(Code::NOT_ALLOWED, "oneM2M has GET, POST, PUT and DELETE")),
+        };
+        let targets = text(headers, "x-m2m-rtu")?.into_iter().flat_map(|targets| targets.split('&'));
+        Ok(Head {
+            operation,
+            to: address(parts.uri.path()),
+            query: parts.uri.query().unwrap_or_default().to_owned(),
+            from: owned("x-m2m-origin")?.unwrap_or_default(),
+            request_id: owned("x-m2m-ri")?,
+            release: owned("x-m2m-rvi")?,
+            number: number.filter(|_| operation == Operation::Create),
+            name: owned("x-m2m-nm")?,
+            group_request: owned("x-m2m-gid")?,
+            result_targets: targets.map(str::to_owned).collect(),
+            time_left: text(headers, "x-m2m-ret")?.map(time_left).transpose()?,
+        })
+    }
+}
+
+/// Returns the `Via` of this CSE's notifications.
+pub(super) fn via(names: &CseNames) -> String {
+    format!("1.1 {}", names.id)
+}
+
+/// Returns the text of a header; `None` if it is missing or empty.
+fn text<'a>(headers: &'a HeaderMap, name: &'static str) -> Result<Option<&'a str>, Answer> {
+    let mut values = headers.get_all(name).iter();
+    let Some(value) = values.next() else { return Ok(None) };
+    if name != "accept" && values.any(|other| other != value) {
+        return Err(Answer::wrong(format!("{name}: sent more than once")));
+    }
+    let value = value.to_str().map_err(|_| Answer::wrong(format!("{name}: has characters beyond ASCII")))?;
+    Ok(Some(value.trim()).filter(|value| !value.is_empty()))
+}
+
+/// Returns the address that a path stands for.
+fn address(path: &str) -> String {
+    let path = path.trim_start_matches('/');
+    match (path.strip_prefix("~/"), path.strip_prefix("_/")) {
+        (Some(rest), _) => format!("/{rest}"),
+        (_, Some(rest)) => format!("//{rest}"),
+        _ => path.to_owned(),
+    }
+}
+
+/// Returns the number in `application/json;ty=3`.
+fn type_number(content_type: &str) -> Result<Option<u32>, Answer> {
+    if content_type.contains("xml") || content_type.contains("cbor") {
+        return Err(Answer::refusal(
+            Code::UNSUPPORTED_MEDIA_TYPE,
+            "Content-Type: this server reads JSON only",
+        ));
+    }
+    let mut parameters = content_type.split(';').skip(1).filter_map(|parameter| parameter.split_once('='));
+    let number = parameters
+        .find(|(name, _)| name.trim().eq_ignore_ascii_case("ty"))
+        .map(|(_, number)| number.trim().parse());
+    number.transpose().map_err(|_| Answer::wrong("Content-Type: ty is no number of a type"))
+}
+
+/// Reads a time, or milliseconds from now.
+fn time_left(expiry: &str) -> Result<Duration, Answer> {
+    let millis = expiry.parse().ok().or_else(|| Some(parse_time(expiry)?.0.saturating_sub(clock::now_ms())));
+    let millis: i64 = millis.ok_or_else(|| {
+        Answer::wrong("X-M2M-RET: is neither milliseconds nor a time such as 20261223T130122")
+    })?;
+    let millis = u64::try_from(millis).ok().filter(|millis| *millis > 0);
+    millis
+        .map(Duration::from_millis)
+        .ok_or_else(|| Answer::refusal(Code::TIMEOUT, "X-M2M-RET: this time is over; it is UTC"))
+}

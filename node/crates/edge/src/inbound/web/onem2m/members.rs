@@ -1,0 +1,98 @@
+//! The members of a group, and their type (docs/standard/onem2m/resources.md 2).
+
+use super::{
+    Call,
+    address::Address,
+    answer::{Answer, Code},
+    names::Location,
+    parameters::Operation,
+};
+use banyan_codec::onem2m::set_member_type;
+use banyan_model::{
+    Representation, Value,
+    onem2m::{
+        address::is_fan_out_point,
+        extra,
+        shown::MEMBER_TYPES,
+        types::{Type, number},
+    },
+    value::NamedReference,
+};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use std::collections::HashSet;
+
+/// Number of members that are looked up at once.
+const LOOKUPS_AT_ONCE: usize = 32;
+/// Values of `mt` that are no numbers of types.
+const MIXED: i64 = 0;
+const OLDEST: i64 = 20_001;
+const LATEST: i64 = 20_002;
+
+impl Call {
+    /// Looks the members up, removes doubles, and applies the group's strategy to those of another type.
+    pub(super) async fn resolve_members(
+        &self,
+        address: &Address,
+        group: &mut Representation,
+    ) -> Result<(), Answer> {
+        let stored = match self.parameters.head.operation {
+            Operation::Update => Some(self.cse.locate(address).await?),
+            _ => None,
+        };
+        if stored.as_ref().is_some_and(|stored| is_fan_out_point(&stored.path)) {
+            return Err(Answer::refusal(
+                Code::NOT_IMPLEMENTED,
+                "mid: is changed at the group itself, not through fopt",
+            ));
+        }
+        let terms = stored.as_ref().map_or(&*group, |stored| &stored.view);
+        let (wanted, strategy) = (member_type(terms), terms.text("consistencyStrategy"));
+        let ids: Vec<String> =
+            extra::references(group, extra::MEMBERS).iter().map(|member| member.id.clone()).collect();
+        let lookups = stream::iter(ids)
+            .map(|id| async move { Ok::<_, Answer>((self.cse.locate_reference("mid", &id).await?, id)) });
+        let locations: Vec<_> = lookups.buffered(LOOKUPS_AT_ONCE).try_collect().await?;
+        let (mut members, mut known, mut is_mixed) = (Vec::new(), HashSet::new(), false);
+        for (location, id) in locations {
+            match strategy {
+                _ if is_of_type(&location, wanted) => {}
+                Some("ABANDON_GROUP") => {
+                    return Err(Answer::refusal(
+                        Code::MEMBER_TYPE_INCONSISTENT,
+                        format!("mid: {id} is not of the type {wanted} in mt"),
+                    ));
+                }
+                Some("MODIFY_TYPE") => is_mixed = true,
+                _ => continue,
+            }
+            let uri = self.cse.scl.address(&location.path);
+            if known.insert(location.path) {
+                members.push(NamedReference { id, uri });
+            }
+        }
+        group.set(extra::MEMBERS, Value::References(members));
+        if is_mixed {
+            set_member_type(group, MIXED);
+            if stored.is_some() {
+                group.set("mt", Value::Empty);
+            }
+        }
+        Ok(())
+    }
+}
+
+fn member_type(group: &Representation) -> i64 {
+    let shared = MEMBER_TYPES.iter().find(|(name, _)| group.text("memberType") == Some(name));
+    group.long("mt").or(shared.map(|(_, number)| *number)).unwrap_or(MIXED)
+}
+
+/// The fan-out point of another group stands for that one's members.
+fn is_of_type(member: &Location, wanted: i64) -> bool {
+    let own = Type::of(&member.view).map(|of| of.number);
+    match (wanted, member.path.name()) {
+        (MIXED, _) => true,
+        _ if is_fan_out_point(&member.path) => member_type(&member.view) == wanted,
+        (OLDEST, Some("oldest")) | (LATEST, Some("latest")) => own == Some(number::INSTANCE),
+        _ => own.map(i64::from) == Some(wanted),
+    }
+}

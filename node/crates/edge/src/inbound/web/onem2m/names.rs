@@ -1,0 +1,184 @@
+//! The way from an address to the cluster. A name below CSEBase is looked up once; the leader of the resource checks it with
+//! every request, so an entry that is out of date costs a second look-up and is never wrong.
+
+use super::{
+    Call, Cse,
+    address::Address,
+    answer::{Answer, Code},
+};
+use banyan_binding::Handler;
+use banyan_model::{
+    Body, Entity, Method, Path, Refusal, Representation, RequestPrimitive, ResponsePrimitive, StatusCode,
+    onem2m::{address::UNKNOWN_NAME, claim},
+    onem2m_request::{OneM2mRequest, Purpose},
+};
+use parking_lot::Mutex;
+use std::collections::HashMap;
+
+/// Number of names in each of the two generations, about 30 MiB.
+const NAMES_MAX: usize = 100_000;
+
+/// The resources that names below CSEBase have led to lately.
+#[derive(Default)]
+pub(super) struct RootNames(Mutex<[HashMap<String, Path>; 2]>);
+
+impl RootNames {
+    fn get(&self, name: &str) -> Option<Path> {
+        let older = {
+            let [newer, older] = &mut *self.0.lock();
+            match newer.get(name) {
+                Some(path) => return Some(path.clone()),
+                None => older.remove(name)?,
+            }
+        };
+        self.insert(name, older.clone());
+        Some(older)
+    }
+
+    fn insert(&self, name: &str, path: Path) {
+        let [newer, older] = &mut *self.0.lock();
+        if newer.len() >= NAMES_MAX {
+            *older = std::mem::take(newer);
+        }
+        newer.insert(name.to_owned(), path);
+    }
+
+    fn remove(&self, name: &str) {
+        for generation in &mut *self.0.lock() {
+            generation.remove(name);
+        }
+    }
+}
+
+/// The place of a resource.
+pub(super) struct Location {
+    /// What the address leads to: the resource, or a virtual child of it.
+    pub(super) path: Path,
+    /// The type of the resource and the names on the way to it.
+    pub(super) view: Representation,
+}
+
+impl Cse {
+    /// Sends a request to an address.
+    pub(super) async fn send(&self, address: &Address, request: RequestPrimitive) -> ResponsePrimitive {
+        let Some(name) = address.root_name() else {
+            return self.forwarder.handle(aimed(request, address.start.clone(), None, &address.names)).await;
+        };
+        let below = &address.names[1..];
+        // The answer to a non-blocking request comes too late for a second try.
+        if let Some(root) = self.root_names.get(name).filter(|_| request.correlation.is_none()) {
+            let response = self.forwarder.handle(aimed(request.clone(), root, Some(name), below)).await;
+            if response.info != UNKNOWN_NAME {
+                return response;
+            }
+            self.root_names.remove(name);
+        }
+        match self.look_up(name).await {
+            Ok(root) => self.forwarder.handle(aimed(request, root, Some(name), below)).await,
+            Err(refusal) => *refusal,
+        }
+    }
+
+    /// Returns the child of CSEBase that has a name.
+    pub(super) async fn look_up(&self, name: &str) -> Result<Path, Box<ResponsePrimitive>> {
+        let response =
+            self.forwarder.handle(aimed(self.question(Purpose::Name), claim::place(name), None, &[])).await;
+        match (response.status, response.resource_uri.as_deref().and_then(|uri| self.scl.local_path(uri))) {
+            (StatusCode::Ok, Some(root)) => {
+                self.root_names.insert(name, root.clone());
+                Ok(root)
+            }
+            (StatusCode::NotFound, _) => {
+                Err(Box::new(Refusal::new(StatusCode::NotFound, format!("there is no {name}")).into()))
+            }
+            _ => Err(Box::new(response)),
+        }
+    }
+
+    /// Returns where an address leads. That needs no right.
+    pub(super) async fn locate(&self, address: &Address) -> Result<Location, Answer> {
+        let response = self.send(address, self.question(Purpose::Location)).await;
+        match (response.resource_uri.as_deref().and_then(|uri| self.scl.local_path(uri)), response.body) {
+            (Some(path), Body::Representation(view)) => Ok(Location { path, view }),
+            (_, body) => Err(ResponsePrimitive { body, ..response }.into()),
+        }
+    }
+
+    /// Returns where the address in an attribute leads.
+    pub(super) async fn locate_reference(&self, attribute: &str, address: &str) -> Result<Location, Answer> {
+        let location = async { self.locate(&Address::parse(&self.names, address)?).await }.await;
+        location.map_err(|refusal| match refusal.code {
+            Code::NOT_FOUND | Code::BAD_REQUEST => {
+                Answer::wrong(format!("{attribute}: {address} leads nowhere: {}", refusal.reason()))
+            }
+            _ => refusal,
+        })
+    }
+
+    /// Returns a RETRIEVE by this CSE itself.
+    pub(super) fn question(&self, purpose: Purpose) -> RequestPrimitive {
+        let question =
+            RequestPrimitive::new(Method::Retrieve, Path::scl_base(), Entity(self.scl.base.clone()));
+        RequestPrimitive { onem2m: Some(Box::new(purpose.into())), ..question }
+    }
+}
+
+impl Call {
+    /// Returns a request of the originator; [`Cse::send`] gives it its target.
+    pub(super) fn request(&self, method: Method, purpose: Purpose) -> RequestPrimitive {
+        let filter = if purpose == Purpose::Search {
+            self.parameters.filter.parameters().to_vec()
+        } else {
+            Vec::new()
+        };
+        let onem2m = OneM2mRequest {
+            filter,
+            source: self.originator.source,
+            is_proved: self.cse.demands_proof,
+            ..purpose.into()
+        };
+        RequestPrimitive {
+            onem2m: Some(Box::new(onem2m)),
+            ..RequestPrimitive::new(method, Path::scl_base(), self.originator.entity.clone())
+        }
+    }
+
+    /// Reads a resource in the name of the originator.
+    pub(super) async fn read(&self, address: &Address) -> ResponsePrimitive {
+        self.cse.send(address, self.request(Method::Retrieve, Purpose::Operation)).await
+    }
+}
+
+fn aimed(
+    mut request: RequestPrimitive,
+    target: Path,
+    root_name: Option<&String>,
+    names: &[String],
+) -> RequestPrimitive {
+    if let Some(onem2m) = &mut request.onem2m {
+        onem2m.root_name = root_name.cloned();
+        onem2m.names = names.to_vec();
+    }
+    RequestPrimitive { target, ..request }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_in_use_stay_and_the_others_are_forgotten() {
+        let names = RootNames::default();
+        for name in ["used", "unused"] {
+            names.insert(name, claim::place(name));
+        }
+        for number in 0..3 * NAMES_MAX {
+            names.insert(&number.to_string(), Path::scl_base());
+            if number % (NAMES_MAX / 2) == 0 {
+                assert_eq!(names.get("used"), Some(claim::place("used")));
+            }
+        }
+        assert_eq!(names.get("unused"), None);
+        assert!(names.0.lock().iter().all(|generation| generation.len() <= NAMES_MAX));
+    }
+}

@@ -1,0 +1,221 @@
+//! The meaning of a request's parameters (docs/standard/onem2m/requests.md 5 and 6).
+
+use super::{
+    answer::{Answer, Code},
+    head::Head,
+};
+use banyan_model::onem2m::filter::Filter;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value as Json};
+
+/// Parameters whose values are joined by `+`.
+const LISTS: [&str; 8] = ["ty", "chty", "pty", "atrl", "lbl", "clbl", "palb", "cty"];
+/// Parameters of the standard that would change the outcome, and are not implemented.
+const UNSUPPORTED: [&str; 8] = ["rids", "tids", "ltids", "tqi", "asi", "auri", "sqi", "rp"];
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(super) enum Operation {
+    Create = 1,
+    Retrieve,
+    Update,
+    Delete,
+    Notify,
+}
+
+/// `rcn`
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Content {
+    Nothing,
+    Resource,
+    Address,
+    AddressAndResource,
+    ResourceAndDescendants,
+    ResourceAndReferences,
+    References,
+    Descendants,
+    Changes,
+    Addresses,
+}
+
+/// `rt`
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum ResponseType {
+    /// The client reads the result from a request resource.
+    Fetched,
+    /// The result comes as a notification.
+    Notified,
+    Blocking,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Parameters {
+    pub(super) head: Head,
+    /// True for a client that names no release, or one before 3.
+    pub(super) is_old: bool,
+    pub(super) content: Content,
+    pub(super) response_type: ResponseType,
+    pub(super) filter: Filter,
+    /// `atrl`: the only attributes to show, if there are any.
+    pub(super) attributes: Vec<String>,
+    /// True if addresses are to be resource-IDs (`drt=2`).
+    pub(super) wants_ids: bool,
+    /// `arp`: names to append to each match.
+    pub(super) suffix: Vec<String>,
+}
+
+impl Parameters {
+    pub(super) fn new(head: Head) -> Result<Parameters, Answer> {
+        let is_old = match head.release.as_deref() {
+            None | Some("1" | "2" | "2a") => true,
+            Some("3" | "4" | "5") => false,
+            Some(other) => {
+                return Err(Answer::refusal(
+                    Code::RELEASE_NOT_SUPPORTED,
+                    format!("X-M2M-RVI: {other} is no release; send 3"),
+                ));
+            }
+        };
+        if !is_old && head.to.ends_with('/') {
+            return Err(Answer::wrong("the address ends with a slash"));
+        }
+        let (mut content, mut response_type, mut wants_ids) = (None, ResponseType::Blocking, false);
+        let (mut criteria, mut attributes, mut suffix) = (Vec::new(), Vec::new(), Vec::new());
+        for (name, value) in pairs(&head.query) {
+            match (name.as_str(), value.as_str()) {
+                ("rcn", _) => content = Some(value),
+                ("rt", "1") => response_type = ResponseType::Fetched,
+                ("rt", "2") => response_type = ResponseType::Notified,
+                ("rt", "3" | "4") | ("da", _) => {}
+                ("drt", "1" | "2") => wants_ids = value == "2",
+                ("rt" | "drt", _) => {
+                    return Err(Answer::wrong(format!("{name}: {value} is no value that is known here")));
+                }
+                ("atrl", _) => attributes.push(value),
+                ("arp", _) => {
+                    suffix = value.split('/').filter(|name| !name.is_empty()).map(str::to_owned).collect()
+                }
+                (name, _) if UNSUPPORTED.contains(&name) => {
+                    return Err(Answer::refusal(Code::NOT_IMPLEMENTED, format!("{name}: not implemented")));
+                }
+                _ => criteria.push((name, value)),
+            }
+        }
+        let filter = Filter::new(criteria)?;
+        let content = result_content(head.operation, content.as_deref(), &filter)?;
+        let selects_descendants =
+            head.operation == Operation::Delete && content.has_descendants() && !filter.is_discovery;
+        if let [(name, _), ..] = filter.parameters()
+            && head.operation != Operation::Retrieve
+            && !selects_descendants
+        {
+            return Err(Answer::refusal(
+                Code::NOT_IMPLEMENTED,
+                format!("{name}: filters select what a GET shows, and no change"),
+            ));
+        }
+        Ok(Parameters { head, is_old, content, response_type, filter, attributes, wants_ids, suffix })
+    }
+
+    /// Returns true if the request asks for one resource, now and whatever it contains.
+    pub(super) fn is_plain_retrieve(&self) -> bool {
+        (self.head.operation, self.content) == (Operation::Retrieve, Content::Resource)
+    }
+
+    /// Returns a representation with the attributes that were asked for.
+    pub(super) fn selected(&self, name: String, mut attributes: Map<String, Json>) -> Json {
+        if !self.attributes.is_empty() {
+            attributes.retain(|name, _| self.attributes.contains(name));
+        }
+        Json::Object(Map::from_iter([(name, attributes.into())]))
+    }
+}
+
+impl Content {
+    pub(super) fn has_descendants(self) -> bool {
+        matches!(
+            self,
+            Content::ResourceAndDescendants
+                | Content::ResourceAndReferences
+                | Content::References
+                | Content::Descendants
+        )
+    }
+}
+
+fn result_content(operation: Operation, sent: Option<&str>, filter: &Filter) -> Result<Content, Answer> {
+    use Operation::{Create, Delete, Notify, Retrieve, Update};
+    Ok(match (sent, operation) {
+        // Clients of Mobius send 1 with it.
+        (None | Some("1" | "11"), Retrieve) if filter.is_discovery => Content::Addresses,
+        (None, Delete | Notify) | (Some("0"), Create | Update | Delete) => Content::Nothing,
+        (None, _) | (Some("1"), Create | Retrieve | Update | Delete) => Content::Resource,
+        (Some("2"), Create) => Content::Address,
+        (Some("3"), Create) => Content::AddressAndResource,
+        (Some("6"), Retrieve | Delete) => Content::References,
+        (Some(sent @ ("4" | "5" | "8")), Retrieve) if filter.is_discovery => {
+            return Err(Answer::wrong(format!(
+                "rcn: {sent} does not fit a discovery, which has 6 and 11; leave out fu=1"
+            )));
+        }
+        (Some("4"), Retrieve | Delete) => Content::ResourceAndDescendants,
+        (Some("5"), Retrieve | Delete) => Content::ResourceAndReferences,
+        (Some("7"), Retrieve) => {
+            return Err(Answer::refusal(
+                Code::NOT_IMPLEMENTED,
+                "rcn: 7 is not implemented; read the address in lnk",
+            ));
+        }
+        (Some("8"), Retrieve | Delete) => Content::Descendants,
+        (Some("9"), Create | Update) => Content::Changes,
+        (Some(sent), _) => {
+            let operation = format!("{operation:?}").to_uppercase();
+            return Err(Answer::wrong(format!("rcn: {sent} does not fit the operation {operation}")));
+        }
+    })
+}
+
+/// Returns the names and values of a query; a list becomes a pair for each value.
+fn pairs(query: &str) -> Vec<(String, String)> {
+    let mut pairs = Vec::new();
+    for field in query.split('&').filter(|field| !field.is_empty()) {
+        let (name, values) = field.split_once('=').unwrap_or((field, ""));
+        let list = LISTS.iter().position(|list| *list == name);
+        for value in values.split(|c| c == '+' && list.is_some()) {
+            let field = format!("{name}={value}");
+            for (name, value) in form_urlencoded::parse(field.as_bytes()) {
+                // Libraries escape the plus. Only labels and media types may contain one.
+                let values = value.split(|c| matches!(c, '+' | ' ') && list.is_some_and(|at| at < 4));
+                pairs.extend(values.map(|value| (name.to_string(), value.to_owned())));
+            }
+        }
+    }
+    pairs
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_list_becomes_a_pair_for_each_value() {
+        let pairs = pairs("ty=3+4&ty=2%2B9&lbl=a%2Bb+c%20d&&lbq=color+EQ+red");
+        let pairs: Vec<String> = pairs.iter().map(|(name, value)| format!("{name}={value}")).collect();
+        assert_eq!(pairs, ["ty=3", "ty=4", "ty=2", "ty=9", "lbl=a+b", "lbl=c d", "lbq=color EQ red"]);
+    }
+
+    #[test]
+    fn each_operation_has_the_result_contents_of_the_standard() {
+        for (operation, allowed) in [
+            (Operation::Create, "0 1 2 3 9"),
+            (Operation::Retrieve, "1 4 5 6 8"),
+            (Operation::Update, "0 1 9"),
+            (Operation::Delete, "0 1 4 5 6 8"),
+            (Operation::Notify, ""),
+        ] {
+            let numbers = (0..=12).map(|number| number.to_string());
+            let taken =
+                numbers.filter(|number| result_content(operation, Some(number), &Filter::default()).is_ok());
+            assert_eq!(taken.collect::<Vec<_>>().join(" "), allowed, "{operation:?}");
+        }
+    }
+}

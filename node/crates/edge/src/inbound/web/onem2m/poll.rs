@@ -1,0 +1,73 @@
+//! `pcu` of a polling channel (docs/standard/onem2m/procedures.md 6). A request counts as delivered when the connection has
+//! taken it, as in a channel of ETSI M2M (docs/decisions/0015).
+
+use super::{
+    Call,
+    address::Address,
+    answer::{Answer, Code},
+    parameters::Operation,
+};
+use banyan_binding::handler::Exchange;
+use banyan_model::{
+    Body, Method, RequestPrimitive, ResourceType, ResponsePrimitive, StatusCode, Value, channel,
+    onem2m::extra,
+};
+use serde_json::Value as Json;
+use std::time::Duration;
+use tokio::time::timeout;
+
+impl Call {
+    pub(super) async fn poll(&self, channel: &Address) -> Result<Answer, Answer> {
+        let location = self.cse.locate(channel).await?;
+        if location.view.resource_type != ResourceType::NotificationChannel
+            || location.view.get(extra::TYPE).is_none()
+        {
+            return Err(Answer::refusal(
+                Code::NOT_FOUND,
+                "pcu: only a pollingChannel that oneM2M has created has it",
+            ));
+        }
+        match self.parameters.head.operation {
+            Operation::Retrieve => {}
+            // The answer to a request that was polled. Nobody waits for it.
+            Operation::Notify => {
+                return self.view(self.read(&location.path.into()).await).map(|_| Answer::ok(Json::Null));
+            }
+            _ => {
+                return Err(Answer::refusal(
+                    Code::NOT_ALLOWED,
+                    "pcu: is polled by GET, and takes answers by POST without ty",
+                ));
+            }
+        }
+        let forwarder = &self.cse.forwarder;
+        let request = RequestPrimitive::new(
+            Method::Retrieve,
+            location.path.child(channel::POLL),
+            self.originator.entity.clone(),
+        );
+        forwarder.unreached.report_request(&self.originator.entity.0);
+        let poll = forwarder.polls.poll(&forwarder.client, location.path, request);
+        let Ok(Exchange { response, handed, .. }) =
+            timeout(self.parameters.head.time_left.unwrap_or(Duration::MAX), poll).await
+        else {
+            return Err(Answer::refusal(Code::TIMEOUT, "nothing came; poll again"));
+        };
+        let carried = match &response.body {
+            Body::Message(notify) => notify.get("representation"),
+            _ => None,
+        };
+        match (carried, response.status) {
+            (Some(Value::Binary { bytes, .. }), _) => {
+                let primitive = serde_json::from_slice(bytes)
+                    .map_err(|error| Answer::refusal(Code::INTERNAL_ERROR, error.to_string()));
+                Ok(primitive.map_or_else(|failure| failure, Answer::ok).confirmed_by(handed))
+            }
+            // ETSI M2M hides the channel from a stranger.
+            (_, StatusCode::NotFound | StatusCode::PermissionDenied) => {
+                Err(self.refusal(ResponsePrimitive::status(StatusCode::PermissionDenied)))
+            }
+            _ => Err(self.refusal(response)),
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! RETRIEVE and discovery (docs/standard/onem2m/requests.md 6).
+
+use super::{
+    Call, Cse,
+    address::Address,
+    answer::{Answer, Code},
+    parameters::Content,
+};
+use banyan_model::{
+    Method, Path, Representation, Timestamp,
+    onem2m::{address, extra, id::resource_id, types::Type},
+    onem2m_request::Purpose,
+    query::Match,
+};
+use banyan_program::clock;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use serde_json::{Map, Value as Json, json};
+
+/// Number of resources that one request reads at once.
+pub(super) const READS_AT_ONCE: usize = 32;
+
+/// The results of a search.
+pub(super) struct Matches {
+    pub(super) all: Vec<Match>,
+    /// The offset of the next ones, if there are more.
+    pub(super) next_offset: Option<usize>,
+}
+
+impl Matches {
+    /// Puts parents before their children: a shard finds the children of CSEBase after what is below them.
+    pub(super) fn with_roots_first(mut self) -> Matches {
+        self.all.sort_by_key(|found| found.path.segments().len() > 2);
+        self
+    }
+}
+
+impl Cse {
+    /// Returns the attributes of CSEBase.
+    pub(super) fn attributes(&self, is_old: bool) -> Map<String, Json> {
+        self.dialect(is_old).cse_base(&self.public_uri, Timestamp(clock::now_ms()))
+    }
+}
+
+impl Call {
+    pub(super) async fn retrieve(&self, address: &Address) -> Result<Answer, Answer> {
+        match self.parameters.content {
+            Content::ResourceAndDescendants | Content::ResourceAndReferences | Content::Descendants => {
+                self.refuse_non_blocking()?;
+                self.with_descendants(address).await
+            }
+            Content::Addresses | Content::References => {
+                self.carry_out(address, self.request(Method::Retrieve, Purpose::Search)).await
+            }
+            _ => self.carry_out(address, self.request(Method::Retrieve, Purpose::Operation)).await,
+        }
+    }
+
+    /// Returns the answer to a search.
+    pub(super) async fn discovered(&self, discovery: &Representation) -> Result<Answer, Answer> {
+        let Matches { all, next_offset } = self.matches(discovery).await?.with_roots_first();
+        let content = if self.parameters.content == Content::References {
+            json!({ "m2m:rrl": { "rrf": self.references(&all) } })
+        } else {
+            json!({ "m2m:uril": all.iter().map(|found| self.address_of(found)).collect::<Vec<_>>() })
+        };
+        Ok(Answer::ok(content).continued_at(next_offset))
+    }
+
+    /// Reads the results of a search, and follows `arp` from each.
+    pub(super) async fn matches(&self, discovery: &Representation) -> Result<Matches, Answer> {
+        let all: Vec<Match> =
+            extra::texts(discovery, "discoveryURI").iter().filter_map(|text| Match::parse(text)).collect();
+        let next_offset =
+            extra::is_set(discovery, "truncated").then(|| self.parameters.filter.skipped + all.len() + 1);
+        if self.parameters.suffix.is_empty() {
+            return Ok(Matches { all, next_offset });
+        }
+        let followed = stream::iter(all).map(|found| self.followed(found)).buffered(READS_AT_ONCE);
+        let followed: Vec<Option<Match>> = followed.try_collect().await?;
+        Ok(Matches { all: followed.into_iter().flatten().collect(), next_offset })
+    }
+
+    pub(super) fn references(&self, matches: &[Match]) -> Vec<Json> {
+        let reference = |found: &Match| {
+            let name =
+                address::names(&found.path, found.root_name.as_deref()).and_then(|mut names| names.pop());
+            json!({ "nm": name, "typ": found.number, "val": self.address_of(found) })
+        };
+        matches.iter().map(reference).collect()
+    }
+
+    /// Returns the path of the resource that a view shows.
+    pub(super) fn path_of(&self, view: &Representation) -> Option<Path> {
+        self.cse.scl.local_path(view.text(extra::ADDRESS)?)
+    }
+
+    fn address_of(&self, found: &Match) -> String {
+        if self.parameters.wants_ids {
+            resource_id(&found.path)
+        } else {
+            self.dialect().structured_address(&found.path, found.root_name.as_deref())
+        }
+    }
+
+    /// Returns what `arp` leads to from a match, if it exists and the originator may read it.
+    async fn followed(&self, found: Match) -> Result<Option<Match>, Answer> {
+        if self.parameters.suffix.iter().any(|name| name == "fopt") {
+            return Err(Answer::refusal(Code::NOT_IMPLEMENTED, "arp: does not lead through fopt"));
+        }
+        let view = self
+            .readable(&Address { start: found.path, names: self.parameters.suffix.clone(), request: None })
+            .await?;
+        Ok(view.and_then(|view| {
+            Some(Match {
+                number: Type::of(&view)?.number,
+                path: self.path_of(&view)?,
+                root_name: found.root_name,
+            })
+        }))
+    }
+
+    /// Returns the view of a resource; `None` if it is gone or the originator may not read it.
+    pub(super) async fn readable(&self, address: &Address) -> Result<Option<Representation>, Answer> {
+        match self.view(self.read(address).await) {
+            Ok(view) => Ok(Some(view)),
+            Err(refusal) if [Code::NOT_FOUND, Code::NO_PRIVILEGE].contains(&refusal.code) => Ok(None),
+            Err(failure) => Err(failure),
+        }
+    }
+}

@@ -1,0 +1,210 @@
+//! An answer of the cluster in the words of oneM2M (docs/standard/onem2m/requests.md 5 and
+//! docs/standard/onem2m/procedures.md 5).
+
+use super::{
+    Call,
+    answer::{Answer, Code},
+    parameters::{Content, Operation},
+    read::READS_AT_ONCE,
+};
+use banyan_model::{
+    Body, Path, Refusal, Representation, ResourceType, ResponsePrimitive, StatusCode, Value,
+    onem2m::{extra, id, shown::Shown, types::number},
+    value::Struct,
+};
+use banyan_proto::convert;
+use futures_util::{StreamExt, stream};
+use serde_json::{Map, Value as Json, json};
+
+impl Call {
+    pub(super) async fn result(&self, response: ResponsePrimitive) -> Result<Answer, Answer> {
+        match &response.body {
+            Body::Message(responses) => self.aggregated(responses).await,
+            _ => self.single(response).await,
+        }
+    }
+
+    /// Returns the representation in a response, or its refusal.
+    pub(super) fn view(&self, response: ResponsePrimitive) -> Result<Representation, Answer> {
+        match response.body {
+            Body::Representation(view) => Ok(view),
+            body => Err(self.refusal(ResponsePrimitive { body, ..response })),
+        }
+    }
+
+    /// Returns the path of a resource, the name of its type and its attributes.
+    pub(super) fn shown(&self, view: &Representation) -> Result<(Path, String, Map<String, Json>), Answer> {
+        let shown = self.dialect().representation(view);
+        let (path, name, attributes) = shown.ok_or_else(|| Answer::from(Refusal::not_found()))?;
+        // CSEBase may be a member of a group.
+        let attributes =
+            if path.segments().is_empty() { self.cse.attributes(self.parameters.is_old) } else { attributes };
+        Ok((path, name, attributes))
+    }
+
+    /// Returns an answer as a response primitive.
+    pub(super) fn primitive(&self, answer: Answer, from: &str) -> Json {
+        let head = &self.parameters.head;
+        let mut primitive = json!({ "rsc": answer.code.number, "rqi": head.request_id.as_deref().unwrap_or_default(), "to": head.from, "fr": from });
+        if let Some(release) = &head.release {
+            primitive["rvi"] = release.as_str().into();
+        }
+        if !answer.content.is_null() {
+            primitive["pc"] = answer.content;
+        }
+        primitive
+    }
+
+    pub(super) fn wrong_parent(&self) -> Answer {
+        match self.parameters.head.number.unwrap_or_default() {
+            number::SUBSCRIPTION => Answer::refusal(
+                Code::NOT_SUBSCRIBABLE,
+                "this resource takes no subscriptions; its parent does",
+            ),
+            number => Answer::refusal(
+                Code::INVALID_CHILD_TYPE,
+                format!("ty: this resource has no children of the type {number}"),
+            ),
+        }
+    }
+
+    pub(super) fn refusal(&self, response: ResponsePrimitive) -> Answer {
+        let is_bare = response.info.is_empty();
+        let refusal = Answer::from(response);
+        match refusal.code {
+            Code::NOT_ALLOWED if self.parameters.head.operation == Operation::Create => self.wrong_parent(),
+            // Old clients stop unless they get this one.
+            Code::ALREADY_REGISTERED if self.parameters.is_old => refusal.with_code(Code::CONFLICT),
+            Code::NO_PRIVILEGE if is_bare => {
+                let hint = if self.cse.demands_proof {
+                    ""
+                } else {
+                    "; `banyan dev --open` lets everybody do everything"
+                };
+                let id = &self.originator.id;
+                Answer::refusal(
+                    refusal.code,
+                    format!(
+                        "{id} has no right to do this; X-M2M-Origin has to be the AE-ID (aei) of an application that has{hint}"
+                    ),
+                )
+            }
+            _ => refusal,
+        }
+    }
+
+    async fn single(&self, response: ResponsePrimitive) -> Result<Answer, Answer> {
+        if !matches!(response.status, StatusCode::Ok | StatusCode::Created) {
+            return Err(self.refusal(response));
+        }
+        let operation = self.parameters.head.operation;
+        let code = match operation {
+            Operation::Create => Code::CREATED,
+            Operation::Update => Code::UPDATED,
+            Operation::Delete => Code::DELETED,
+            Operation::Retrieve | Operation::Notify => Code::OK,
+        };
+        let Body::Representation(view) = &response.body else { return Ok(Answer::new(code, Json::Null)) };
+        if view.resource_type == ResourceType::Discovery {
+            return self.discovered(view).await;
+        }
+        if self.parameters.content == Content::Nothing {
+            let answer = Answer::new(code, Json::Null);
+            return Ok(if let Some(path) = self.path_of(view) { answer.about(path) } else { answer });
+        }
+        self.check_conditions(view)?;
+        let (path, name, mut attributes) = self.shown(view)?;
+        let content = match self.parameters.content {
+            Content::Address => json!({ "m2m:uri": self.structured_address(&path).await? }),
+            Content::AddressAndResource => {
+                json!({ "m2m:rce": { "uri": self.structured_address(&path).await?, name: attributes } })
+            }
+            content => {
+                // Who may change a resource does not learn the rest of it by that.
+                let is_hidden =
+                    operation == Operation::Update && self.readable(&path.clone().into()).await?.is_none();
+                if content == Content::Changes || is_hidden {
+                    self.keep_changes(&name, &mut attributes);
+                }
+                self.parameters.selected(name, attributes)
+            }
+        };
+        Ok(Answer::new(code, content).about(path))
+    }
+
+    fn check_conditions(&self, view: &Representation) -> Result<(), Answer> {
+        let filter = &self.parameters.filter;
+        if filter.parameters().is_empty()
+            || Shown::new(&self.cse.scl, &self.cse.names.id, view)
+                .is_some_and(|shown| filter.matches_alone(&shown))
+        {
+            return Ok(());
+        }
+        Err(Answer::refusal(
+            Code::NOT_FOUND,
+            "the resource does not meet the conditions; to search below it, send fu=1",
+        ))
+    }
+
+    /// Keeps the attributes that the server has set, or has set to another value than was sent.
+    fn keep_changes(&self, name: &str, attributes: &mut Map<String, Json>) {
+        // A non-blocking request has no body any more.
+        let body: Json = serde_json::from_slice(&self.body).unwrap_or_default();
+        let is_new = self.parameters.head.operation == Operation::Create;
+        attributes.retain(|attribute, value| match body[name].get(attribute) {
+            Some(sent) => sent != value,
+            None => is_new || attribute == "lt" || attribute == "st",
+        });
+    }
+
+    async fn structured_address(&self, path: &Path) -> Result<String, Answer> {
+        let root = self.cse.locate(&path.subtree().path().into()).await?;
+        Ok(self.dialect().structured_address(path, root.view.text(extra::ROOT_NAME)))
+    }
+
+    async fn aggregated(&self, responses: &Struct) -> Result<Answer, Answer> {
+        let responses = of_members(responses);
+        if responses.is_empty() {
+            return Err(Answer::refusal(Code::NO_MEMBERS, "the group has no members"));
+        }
+        if responses.iter().all(|(_, response)| response.status == StatusCode::RequestTimeout) {
+            return Err(Answer::refusal(Code::MEMBERS_SILENT, "no member has answered in time"));
+        }
+        let primitives = stream::iter(responses).map(|(member, response)| async move {
+            let from = format!(
+                "/{}/{}",
+                self.cse.names.id,
+                id::reference(&self.cse.scl, &self.cse.names.id, &member)
+            );
+            self.primitive(self.single(response).await.unwrap_or_else(|refusal| refusal), &from)
+        });
+        let primitives: Vec<Json> = primitives.buffered(READS_AT_ONCE).collect().await;
+        Ok(Answer::ok(json!({ "m2m:agr": { "m2m:rsp": primitives } })))
+    }
+}
+
+/// Returns the members of a fan-out with their responses; those of a group in the group stand in its place.
+fn of_members(responses: &Struct) -> Vec<(String, ResponsePrimitive)> {
+    let mut all = Vec::new();
+    for status in responses.structs("status") {
+        let response = match (status.get("resultBody"), status.texts("statusCode").next()) {
+            (Some(Value::Binary { bytes, .. }), _) => convert::response_from_bytes(bytes.clone())
+                .unwrap_or_else(|error| {
+                    Refusal::new(StatusCode::InternalServerError, error.to_string()).into()
+                }),
+            (_, Some("STATUS_OK" | "STATUS_CREATED")) => ResponsePrimitive::status(StatusCode::Ok),
+            (_, name) => {
+                let why = format!(
+                    "{}; the answers of the members before this one fill the aggregated answer",
+                    name.unwrap_or_default()
+                );
+                Refusal::new(StatusCode::InternalServerError, why).into()
+            }
+        };
+        match &response.body {
+            Body::Message(inner) => all.extend(of_members(inner)),
+            _ => all.push((status.texts("id").next().unwrap_or_default().to_owned(), response)),
+        }
+    }
+    all
+}

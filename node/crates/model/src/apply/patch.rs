@@ -1,0 +1,55 @@
+//! UPDATE as oneM2M has it: only the attributes that it names change (docs/standard/onem2m/resources.md 1).
+
+use super::{Answer, subscription::event, update, writer::Writer};
+use crate::{
+    Body, Path, Refusal, Representation, ResponsePrimitive, StatusCode, TreeView, Value,
+    onem2m::{self, extra, view},
+    record::Resource,
+    tables::Category,
+};
+
+/// Sets the attributes, and removes those whose value is [`Value::Empty`]. Answers with the view of the resource.
+pub(super) fn patch<V: TreeView>(
+    writer: &mut Writer<'_, V>,
+    path: &Path,
+    changes: &Representation,
+) -> Answer<V> {
+    let Some(before) = writer.tree().resource(path)? else { return Ok(Err(Refusal::not_found())) };
+    if before.representation.resource_type != changes.resource_type {
+        return Ok(Err(Refusal::new(StatusCode::BadRequest, "not the type of the addressed resource")));
+    }
+    let mut after = before.clone();
+    after.representation.patch(changes);
+    let validated = changes.get("memberTypeValidated").cloned();
+    update::count_members(&mut after.representation, Some((&before.representation, validated)));
+    let targets: Vec<&str> = onem2m::event::targets(&after.representation, extra::TARGETS).collect();
+    event::drop_queues(writer, &before, &targets)?;
+    if changes.get(extra::POLICIES).is_some() {
+        govern_collections(writer, &before, &after.representation)?;
+    }
+    let named: Vec<&str> = changes.attributes.iter().map(|(name, _)| *name).collect();
+    update::write_named(writer, &before, &mut after, &named)?;
+    let body = Body::Representation(view::of_resource(&writer.tree(), after)?);
+    Ok(Ok(ResponsePrimitive { body, ..ResponsePrimitive::status(StatusCode::Ok) }))
+}
+
+/// Gives the collections of a resource its new policies. oneM2M does not see them, and they decide who creates a child.
+fn govern_collections<V: TreeView>(
+    writer: &mut Writer<'_, V>,
+    resource: &Resource,
+    governed: &Representation,
+) -> Result<(), V::Error> {
+    let mut rights = Representation::new(governed.resource_type);
+    for name in ["accessRightID", extra::POLICIES] {
+        rights.set(name, governed.get(name).cloned().unwrap_or(Value::Empty));
+    }
+    for before in writer.tree().children(&resource.path)? {
+        let of = before.representation.resource_type;
+        if of.def().category == Category::Collection && of.attribute("accessRightID").is_some() {
+            let mut after = before.clone();
+            after.representation.patch(&rights);
+            update::write_named(writer, &before, &mut after, &[])?;
+        }
+    }
+    Ok(())
+}

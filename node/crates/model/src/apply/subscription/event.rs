@@ -1,0 +1,211 @@
+//! Events for subscriptions of oneM2M (docs/standard/onem2m/procedures.md 4). A change and its events are one write set.
+//!
+//! A queue has the bounds of one of notifies: above `COPIES_MAX` entries a new instance waits by reference, and at `ENTRIES_MAX`
+//! the subscription ends.
+
+use crate::apply::{
+    Effect, queue, subscription,
+    writer::{SUBSCRIPTIONS, Writer},
+};
+use crate::{
+    Path, Representation, ResourceType, StatusCode, TreeView, Value,
+    onem2m::{
+        address,
+        event::{self, Event, EventKind, EventResource},
+        extra,
+        types::Type,
+        view,
+    },
+    outbox::{COPIES_MAX, ENTRIES_MAX, Message},
+    record::Resource,
+    waiting,
+};
+
+/// Queues the events of an update. `named`: attributes that count as changed even if they have their old value.
+pub(in crate::apply) fn updated<V: TreeView>(
+    writer: &mut Writer<'_, V>,
+    (before, after): (&Resource, &Resource),
+    named: &[&str],
+) -> Result<(), V::Error> {
+    let Some(of) = Type::of(&after.representation).filter(|_| after.subscriptions > 0) else { return Ok(()) };
+    let is_changed = |name: &str| {
+        named.contains(&name) || before.representation.get(name) != after.representation.get(name)
+    };
+    let changed =
+        of.attributes.iter().filter(|attribute| is_changed(attribute.stored) || is_changed(attribute.name));
+    let changed: Vec<String> = changed.map(|attribute| attribute.name.to_owned()).collect();
+    let view = view::of_resource(&writer.tree(), after.clone())?;
+    tell_all(writer, &after.path, EventKind::Updated, &view, &changed)
+}
+
+/// Queues the events of a child that was created or is about to be deleted. Children of CSEBase are told by `collection`.
+pub(in crate::apply) fn child<V: TreeView>(
+    writer: &mut Writer<'_, V>,
+    kind: EventKind,
+    child: &Resource,
+) -> Result<(), V::Error> {
+    if Type::of(&child.representation).is_none() || address::steps(&child.path).is_none() {
+        return Ok(());
+    }
+    let parent = address::parent(&child.path);
+    if parent.slot() != child.path.slot()
+        || writer.tree().resource(&parent)?.is_none_or(|parent| parent.subscriptions == 0)
+    {
+        return Ok(());
+    }
+    let view = view::of_resource(&writer.tree(), child.clone())?;
+    tell_all(writer, &parent, kind, &view, &[])
+}
+
+/// Queues an event for each subscription of a resource that wants it.
+pub(in crate::apply) fn tell_all<V: TreeView>(
+    writer: &mut Writer<'_, V>,
+    watched: &Path,
+    kind: EventKind,
+    view: &Representation,
+    changed: &[String],
+) -> Result<(), V::Error> {
+    for subscription in writer.tree().children(&watched.child(SUBSCRIPTIONS))? {
+        let is_itself = || view.text(extra::ADDRESS) == Some(&writer.scl.address(&subscription.path));
+        if event::asks_for(&subscription.representation, kind)
+            && !is_itself()
+            && event::selects(writer.scl, &subscription.representation, kind, view, changed)
+        {
+            let has_room = tell(writer, &subscription, kind, view, changed)?;
+            count(writer, subscription, has_room)?;
+        }
+    }
+    Ok(())
+}
+
+/// Queues the last events of a subscription that has ended with this status.
+pub(in crate::apply) fn farewell<V: TreeView>(
+    writer: &mut Writer<'_, V>,
+    subscription: &Resource,
+    status: Option<StatusCode>,
+) -> Result<(), V::Error> {
+    match status {
+        // Its creator wants nothing more, or may not have it.
+        None | Some(StatusCode::PermissionDenied) => drop_queues(writer, subscription, &[])?,
+        Some(StatusCode::Deleted) if event::asks_for(&subscription.representation, EventKind::Deleted) => {
+            if let Some(view) = view::at(&writer.tree(), &address::parent(&subscription.path))? {
+                tell(writer, subscription, EventKind::Deleted, &view, &[])?;
+            }
+        }
+        Some(_) => {}
+    }
+    for target in event::targets(&subscription.representation, extra::END_TARGET) {
+        let end = event_of(writer, subscription, target, EventKind::End)?;
+        let queue = event::queue(&subscription.path, &subscription.representation, target);
+        queue::enqueue(writer, &queue, Message::Event(end), None)?;
+    }
+    Ok(())
+}
+
+/// Removes the waiting events of a subscription's targets, except for those that it keeps.
+pub(in crate::apply) fn drop_queues<V: TreeView>(
+    writer: &mut Writer<'_, V>,
+    subscription: &Resource,
+    kept_targets: &[&str],
+) -> Result<(), V::Error> {
+    let Resource { path, representation, .. } = subscription;
+    let mut targets =
+        event::targets(representation, extra::TARGETS).filter(|target| !kept_targets.contains(target));
+    targets.try_for_each(|target| queue::drop_queue(writer, &event::queue(path, representation, target)))
+}
+
+/// Removes a queue whose target takes nothing, and ends its subscription unless that has ended before.
+pub(in crate::apply) fn give_up<V: TreeView>(
+    writer: &mut Writer<'_, V>,
+    queue: &Path,
+) -> Result<(), V::Error> {
+    let Some(Message::Event(last)) = waiting::last(&writer.staged, queue)?.map(|entry| entry.message) else {
+        return Ok(());
+    };
+    queue::drop_queue(writer, queue)?;
+    let path = last.subscription.text(extra::ADDRESS).and_then(|address| writer.scl.local_path(address));
+    match path.map(|path| writer.tree().resource(&path)).transpose()?.flatten() {
+        Some(owner) if event::queue(&owner.path, &owner.representation, &last.target) == *queue => {
+            subscription::end(writer, &owner, Some(StatusCode::GatewayTimeout))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Queues an event for each target. Returns false if a queue is full.
+fn tell<V: TreeView>(
+    writer: &mut Writer<'_, V>,
+    subscription: &Resource,
+    kind: EventKind,
+    view: &Representation,
+    changed: &[String],
+) -> Result<bool, V::Error> {
+    let Resource { path, representation, .. } = subscription;
+    let mut has_room = true;
+    for target in event::targets(representation, extra::TARGETS) {
+        let queue = event::queue(path, representation, target);
+        if extra::is_set(representation, "ln") || representation.long("pn") == Some(1) {
+            queue::remove_until(writer, &queue, u64::MAX)?;
+        }
+        let is_long = waiting::has(&writer.staged, &queue, COPIES_MAX)?;
+        if is_long && waiting::has(&writer.staged, &queue, ENTRIES_MAX)? {
+            has_room = false;
+            continue;
+        }
+        let is_new_instance =
+            kind == EventKind::ChildCreated && view.resource_type == ResourceType::ContentInstance;
+        let place = view.text(extra::ADDRESS).filter(|_| is_long && is_new_instance);
+        let resource = match place.and_then(|address| writer.scl.local_path(address)) {
+            // The address is all that this subscription wants.
+            _ if representation.long("nct") == Some(3) => EventResource::View(view::reduced(view, &[])),
+            Some(instance) => EventResource::Stored(instance),
+            None => EventResource::View(view.clone()),
+        };
+        let event =
+            Event { resource, changed: changed.to_vec(), ..event_of(writer, subscription, target, kind)? };
+        queue::enqueue(writer, &queue, Message::Event(event), None)?;
+    }
+    Ok(has_room)
+}
+
+/// Counts a notification of a subscription, and ends it if that was its last one.
+fn count<V: TreeView>(
+    writer: &mut Writer<'_, V>,
+    mut subscription: Resource,
+    has_room: bool,
+) -> Result<(), V::Error> {
+    match subscription.representation.long(extra::COUNTER) {
+        _ if !has_room => {
+            writer.effect(Effect::SubscriptionEnded(subscription.path.clone()));
+            subscription::end(writer, &subscription, Some(StatusCode::ServiceUnavailable))
+        }
+        Some(..=1) => subscription::end(writer, &subscription, Some(StatusCode::Expired)),
+        Some(count) => {
+            subscription.representation.set(extra::COUNTER, Value::Long(count - 1));
+            writer.put_resource(subscription)
+        }
+        None => Ok(()),
+    }
+}
+
+/// Returns an event without a resource.
+fn event_of<V: TreeView>(
+    writer: &Writer<'_, V>,
+    subscription: &Resource,
+    target: &str,
+    kind: EventKind,
+) -> Result<Event, V::Error> {
+    let mut terms = event::terms(&subscription.representation);
+    terms.set(extra::ADDRESS, Value::Text(writer.scl.address(&subscription.path)));
+    if let Some(name) = view::root_name(&writer.before(), &subscription.path)? {
+        terms.set(extra::ROOT_NAME, Value::Text(name));
+    }
+    Ok(Event {
+        target: target.to_owned(),
+        subscriber: subscription.creator.clone(),
+        subscription: terms,
+        kind,
+        resource: EventResource::None,
+        changed: Vec::new(),
+    })
+}

@@ -1,0 +1,96 @@
+//! Decisions by what only oneM2M can write: rules with conditions, and several policies for one resource
+//! (docs/standard/onem2m/procedures.md 3). They hold for requests of both standards.
+
+use super::{
+    Decision, DecisionReason, DefaultRight, Flag, HolderLookup, RightsCheck, by_default, denied, is_right,
+};
+use crate::{
+    Representation, StatusCode,
+    onem2m::{
+        extra, id,
+        policy::{self, NOTIFY, OPERATIONS, Rule},
+    },
+};
+
+/// The half of an accessRight that decides.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Privileges {
+    /// `permissions`: about the resources that name it.
+    OverOthers,
+    /// `selfPermissions`: about itself, and about a change of the policies of a resource.
+    OverItself,
+}
+
+impl<E> RightsCheck<'_, E> {
+    /// Decides by one accessRight.
+    pub(super) fn by_right<'r>(
+        &mut self,
+        access_right: &'r Representation,
+        privileges: Privileges,
+        flag: Flag,
+    ) -> Result<Decision<'r>, E> {
+        let (rules, permissions) = match privileges {
+            Privileges::OverOthers => (extra::RULES, "permissions"),
+            Privileges::OverItself => (extra::SELF_RULES, "selfPermissions"),
+        };
+        match policy::read(access_right, rules) {
+            Some(rules) => self.by_rules(&rules, flag),
+            None => self.by_permissions(access_right.get(permissions), flag),
+        }
+    }
+
+    /// Decides by several accessRights, of which one is enough. If none exists, the default right decides.
+    pub(super) fn by_policies<'r>(
+        &mut self,
+        uris: &'r [String],
+        (privileges, otherwise): (Privileges, &DefaultRight),
+        flag: Flag,
+    ) -> Result<Decision<'r>, E> {
+        let mut refusal = None;
+        for uri in uris {
+            let Some(right) = (self.find)(HolderLookup::At(uri))?.filter(|right| is_right(right)) else {
+                continue;
+            };
+            match self.by_right(&right, privileges, flag)?.outcome {
+                Ok(()) => return Ok(Decision::granted(DecisionReason::Policy(uri))),
+                Err(own) if own.status == StatusCode::PermissionDenied || refusal.is_none() => {
+                    refusal = Some(own)
+                }
+                Err(_) => {}
+            }
+        }
+        Ok(match refusal {
+            Some(refusal) => Decision { outcome: Err(refusal), because: DecisionReason::NoRule },
+            None => by_default(self.scl, otherwise, self.entity),
+        })
+    }
+
+    fn by_rules(&mut self, rules: &[Rule], flag: Flag) -> Result<Decision<'static>, E> {
+        let operation =
+            OPERATIONS.iter().find(|(name, _)| *name == flag.name()).map_or(NOTIFY, |(_, number)| *number);
+        let originator = id::originator(self.scl, self.entity);
+        let mut is_known = false;
+        for (at, rule) in rules.iter().enumerate() {
+            let allows = rule.allows(operation, self.circumstances);
+            // A rule whose conditions do not hold does not even tell that the resource exists.
+            let tells = !is_known && rule.allows(rule.operations, self.circumstances);
+            if (allows || tells) && (rule.names(&originator) || self.is_in_group(rule)?) {
+                if allows {
+                    return Ok(Decision::granted(DecisionReason::Rule(at + 1)));
+                }
+                is_known = true;
+            }
+        }
+        let because = DecisionReason::NoRule;
+        Ok(if is_known { Decision { outcome: Err(denied()), because } } else { Decision::hidden(because) })
+    }
+
+    fn is_in_group(&mut self, rule: &Rule) -> Result<bool, E> {
+        for group in rule.groups(self.scl) {
+            if self.leads_to(group)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}

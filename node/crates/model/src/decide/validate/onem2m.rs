@@ -1,0 +1,99 @@
+//! The checks of a write that differ for oneM2M. The edge has checked the attributes against oneM2M's tables and given them the
+//! names under which they are stored; the limits of the operator hold as they do for ETSI M2M.
+
+use super::{Write, assigned, body, rules};
+use crate::{
+    Body, Entity, Operation, Path, Refusal, Representation, ResourceType, StatusCode, Value,
+    onem2m::{extra, types::Type},
+};
+
+impl Write<'_> {
+    /// Checks an UPDATE, which changes only what it names.
+    pub(super) fn patch(&self, path: &Path, body: Body) -> Result<Operation, Refusal> {
+        let mut after = self.stored.representation.clone().ok_or_else(Refusal::not_found)?;
+        let mut changes = body::child(body)?;
+        let (own, sent) =
+            (Type::of(&after).map_or("", |of| of.name), Type::of(&changes).map_or("", |of| of.name));
+        if own != sent {
+            return Err(Refusal::attribute(
+                &format!("m2m:{sent}"),
+                format_args!("the resource is an m2m:{own}"),
+            ));
+        }
+        if after.resource_type != changes.resource_type && !after.resource_type.is_container() {
+            let why = "this resource stands for a real device, and changes by ETSI M2M only";
+            return Err(Refusal::new(StatusCode::NotImplemented, why));
+        }
+        if after.resource_type == ResourceType::Subscription && after.get(extra::TARGETS).is_none() {
+            let is_shared = |name: &str| ["expirationTime", "searchStrings", extra::TYPE].contains(&name);
+            if let Some((name, _)) = changes.attributes.iter().find(|(name, _)| !is_shared(name)) {
+                return Err(Refusal::attribute(
+                    name,
+                    "a subscription of ETSI M2M changes only its et and lbl",
+                ));
+            }
+        }
+        changes.resource_type = after.resource_type;
+        changes.attributes.retain(|(name, _)| ![extra::TYPE, extra::DEFINITION].contains(name));
+        for (name, value) in &mut changes.attributes {
+            let Some(def) = after.resource_type.attribute(name) else { continue };
+            let settled = match (*name, std::mem::replace(value, Value::Empty)) {
+                ("expirationTime", Value::Datetime(at)) => self.expiration(Some(at))?.map(Value::Datetime),
+                ("expirationTime", _) => self.expiration(None)?.map(Value::Datetime),
+                (_, Value::Empty) => assigned::default(self.policy, def),
+                (name, sent) => Some(assigned::within_policy(self.scl, self.policy, name, sent)),
+            };
+            *value = settled.unwrap_or(Value::Empty);
+        }
+        if changes.get("members").is_some() {
+            changes.set("memberTypeValidated", Value::Bool(true));
+        }
+        after.patch(&changes);
+        rules::check(self.scl, self.policy, &after)?;
+        Ok(Operation::Patch { path: path.clone(), changes })
+    }
+
+    /// Completes the command of a CREATE.
+    pub(super) fn complete(&self, operation: &mut Operation, entity: &Entity) -> Result<(), Refusal> {
+        match operation {
+            Operation::CreateInstance { representation, .. } => {
+                if representation.datetime(extra::EXPIRY).is_some_and(|at| at <= self.at) {
+                    return Err(Refusal::attribute(extra::EXPIRY, "is not in the future"));
+                }
+                if self.stored.updates > 0 {
+                    let updates = i64::try_from(self.stored.updates).unwrap_or(i64::MAX);
+                    representation.set(extra::STATE_TAG, Value::Long(updates));
+                }
+            }
+            Operation::Create { path, representation, .. } => {
+                if entity.0 != self.scl.base && entity.0 != self.scl.address(&path.subtree().path()) {
+                    representation.set(extra::OWNER, Value::Text(entity.0.clone()));
+                }
+                // The edge has looked at each member.
+                if representation.resource_type == ResourceType::Group {
+                    representation.set("memberTypeValidated", Value::Bool(true));
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Refuses an UPDATE of ETSI M2M that replaces policies of oneM2M along with other attributes: they decide about that change
+    /// themselves, by their selfPermissions.
+    pub(super) fn keep_policies(&self, sent: &Representation, entity: &Entity) -> Result<(), Refusal> {
+        let governed =
+            self.stored.representation.as_ref().filter(|stored| stored.get(extra::POLICIES).is_some());
+        match governed {
+            Some(stored)
+                if entity.0 != self.scl.base && stored.get("accessRightID") != sent.get("accessRightID") =>
+            {
+                Err(Refusal::attribute(
+                    "accessRightID",
+                    "was set by oneM2M; change it alone, at its own address",
+                ))
+            }
+            _ => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! A search by the filter of oneM2M (docs/standard/onem2m/requests.md 6), over the same index.
+
+use super::{Candidate, Stage, Step, holds_instances};
+use crate::{
+    Path, Representation, ResourceType, TreeView, Value, admit,
+    index::{self, Term},
+    key::{Key, Range},
+    onem2m::{
+        address, extra,
+        filter::{Filter, Subject},
+        shown::Shown,
+        types::{Type, number},
+        view,
+    },
+    tables::TYPES,
+};
+use std::{fmt, ops::ControlFlow};
+
+/// A resource that a search has found, as the text of a [`Candidate`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Match {
+    /// The number of its type.
+    pub number: u32,
+    /// Its path.
+    pub path: Path,
+    /// The name of the application at or above it, if that is not its id.
+    pub root_name: Option<String>,
+}
+
+impl fmt::Display for Match {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {} {}", self.number, self.path, self.root_name.as_deref().unwrap_or_default())
+    }
+}
+
+impl Match {
+    /// Reverses [`fmt::Display`].
+    pub fn parse(text: &str) -> Option<Match> {
+        let mut parts = text.splitn(3, ' ');
+        let number = parts.next()?.parse().ok()?;
+        let path = Path::parse(parts.next()?)?;
+        Some(Match {
+            number,
+            path,
+            root_name: parts.next().filter(|name| !name.is_empty()).map(str::to_owned),
+        })
+    }
+}
+
+/// Returns the ways to all candidates. Parents come before their children, and instances from old to new.
+pub(super) fn stages<'a>(filter: &'a Filter, prefix: &Path) -> Vec<Stage<'a>> {
+    let types = filter.demanded("ty");
+    let is_wanted = |number: u32| types.is_none_or(|types| types.contains(&number.to_string()));
+    // Instances are never children of CSEBase.
+    let has_instances =
+        is_wanted(number::INSTANCE) && (filter.levels_max != Some(1) || *prefix != Path::scl_base());
+    let mut stages = Vec::new();
+    if let Some(labels) = filter.demanded("lbl").filter(|_| filter.newest.is_none()) {
+        stages.extend(labels.iter().map(|label| Stage::Index(Term::SearchString(label))));
+        let of_instances = labels.iter().map(|label| Stage::Index(Term::InstanceSearchString(label)));
+        stages.extend(of_instances.filter(|_| has_instances));
+        return stages;
+    }
+    let all = || TYPES.iter().map(|def| def.resource_type);
+    let may_match = |of: &ResourceType| match of {
+        // Nodes and their management objects are stored as containers.
+        ResourceType::Container => {
+            [number::CONTAINER, number::MGMT_OBJ, number::NODE].into_iter().any(is_wanted)
+        }
+        of => index::is_indexed(*of) && Type::standing_for(*of).is_some_and(|of| is_wanted(of.number)),
+    };
+    let mut indexed: Vec<ResourceType> = all().filter(may_match).collect();
+    indexed.sort_by_key(|of| *of == ResourceType::Subscription);
+    stages.extend(indexed.into_iter().map(|of| Stage::Index(Term::Type(of))));
+    stages.extend(all().filter(|of| has_instances && holds_instances(*of)).map(Stage::InstancesOf));
+    stages
+}
+
+impl<V: TreeView> Step<'_, V> {
+    /// Reports a resource if it matches. `governed`: the resource whose right holds for it.
+    pub(super) fn consider(
+        &mut self,
+        filter: &Filter,
+        view: &Representation,
+        governed: &Path,
+    ) -> Result<(), V::Error> {
+        let Some(shown) = Shown::new(self.tree.scl, "", view) else { return Ok(()) };
+        if !self.is_in_reach(filter, &shown.path, 0)
+            || shown.path == self.search.prefix
+            || !filter.matches(&shown, |subject| self.relatives(subject, &shown.path, view.resource_type))?
+        {
+            return Ok(());
+        }
+        let root_name = view::root_name(&self.tree, &shown.path)?;
+        let uri = Match { number: shown.of.number, path: shown.path, root_name }.to_string();
+        self.candidates.push(Candidate { uri, governing: admit::governing(&self.tree, governed)? });
+        Ok(())
+    }
+
+    /// Returns true if what is so many levels below a resource has a place in oneM2M, and is near enough to the target.
+    pub(super) fn is_in_reach(&self, filter: &Filter, path: &Path, below: usize) -> bool {
+        let depth = |path| address::steps(path).map(|steps| steps.len());
+        let levels = depth(path)
+            .zip(depth(&self.search.prefix))
+            .map(|(own, target)| (own + below).saturating_sub(target));
+        levels.is_some_and(|levels| filter.levels_max.is_none_or(|max| levels <= max))
+    }
+
+    /// Returns the sequence from which on a container has only so many instances.
+    pub(super) fn first_of_newest(&self, container: &Path, count: u64, next: u64) -> Result<u64, V::Error> {
+        let mut first = next;
+        let mut rest = count;
+        self.tree.view.scan(&Range::instances(container, 0, next), true, &mut |key, _| {
+            if rest == 0 {
+                return ControlFlow::Break(());
+            }
+            first = Key::number(key).unwrap_or(first);
+            rest -= 1;
+            ControlFlow::Continue(())
+        })?;
+        Ok(first)
+    }
+
+    /// Of the instances of a container only the newest counts as a child.
+    fn relatives(&self, subject: Subject, path: &Path, of: ResourceType) -> Result<Vec<Shown>, V::Error> {
+        let mut views = Vec::new();
+        if subject == Subject::Parent {
+            let parent = address::parent(path);
+            // The stored CSEBase is in another subtree.
+            let mut cse_base = Representation::new(ResourceType::SclBase);
+            cse_base.set(extra::ADDRESS, Value::Text(self.tree.scl.base.clone()));
+            views.extend(if parent == Path::scl_base() {
+                Some(cse_base)
+            } else {
+                view::at(&self.tree, &parent)?
+            });
+        } else {
+            for collection in address::collections(path, of) {
+                if collection.name() == Some("contentInstances") {
+                    views.extend(view::at(&self.tree, &collection.child("latest"))?);
+                }
+                for child in self.tree.children(&collection)? {
+                    views.push(view::of_resource(&self.tree, child)?);
+                }
+            }
+        }
+        Ok(views.iter().filter_map(|view| Shown::new(self.tree.scl, "", view)).collect())
+    }
+}

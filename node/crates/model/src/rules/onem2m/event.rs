@@ -1,0 +1,120 @@
+//! Subscriptions of oneM2M (docs/standard/onem2m/procedures.md 4): the events that one wants, and the queues in which they wait.
+//!
+//! Each target has a queue of its own, so that one that is away holds up no other. The queue's name contains a slash, as no
+//! resource's does, and the time at which the subscription was created, so that a new one of the same name begins afresh.
+
+pub use crate::record::{Event, EventKind, EventResource};
+
+use super::{extra, filter::Filter, shown::Shown, view};
+use crate::{Path, Representation, Scl, Timestamp, Uri, outbox::OutboxEntry, record::Message};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+/// Number of characters of a subscription's name that the name of a queue begins with.
+const NAME_CHARS_MAX: usize = 48;
+
+/// Returns true for a subscription that oneM2M has made.
+pub fn is_subscription(resource: &Representation) -> bool {
+    resource.get(extra::TARGETS).is_some()
+}
+
+/// Returns true for the path of a queue of events.
+pub fn is_queue(path: &Path) -> bool {
+    matches!(path.segments(), [.., collection, name] if collection == "subscriptions" && name.contains('/'))
+}
+
+/// Returns the queue of a subscription's target.
+pub fn queue(path: &Path, subscription: &Representation, target: &str) -> Path {
+    let creation_time = subscription.datetime("creationTime").unwrap_or_default();
+    let name: String = path.name().unwrap_or_default().chars().take(NAME_CHARS_MAX).collect();
+    let digest = xxh3_64_with_seed(format!("{path} {target}").as_bytes(), creation_time.0.cast_unsigned());
+    path.parent().unwrap_or_default().child(format!("{name}/{digest:016x}"))
+}
+
+/// Returns those of the targets under a name that are sent to: URLs of HTTP, and applications. Others are only kept.
+pub fn targets<'a>(subscription: &'a Representation, name: &str) -> impl Iterator<Item = &'a str> {
+    extra::references(subscription, name)
+        .iter()
+        .map(|target| target.uri.as_str())
+        .filter(|uri| is_served(uri))
+}
+
+/// Returns true if notifications can be sent to a target.
+pub fn is_served(target: &str) -> bool {
+    let is_http =
+        |uri: Uri<'_>| ["http", "https"].iter().any(|scheme| uri.scheme.eq_ignore_ascii_case(scheme));
+    target.starts_with('/') || Uri::parse(target).is_some_and(is_http)
+}
+
+/// Returns true if a subscription asks for events of this kind.
+pub fn asks_for(subscription: &Representation, kind: EventKind) -> bool {
+    subscription.long(extra::EVENTS).unwrap_or(0) >> kind.number() & 1 == 1
+}
+
+/// Returns true if the resource of an event meets the conditions of a subscription. `changed`: the attributes of an update.
+pub fn selects(
+    scl: &Scl,
+    subscription: &Representation,
+    kind: EventKind,
+    view: &Representation,
+    changed: &[String],
+) -> bool {
+    let watched = extra::texts(subscription, extra::WATCHED);
+    if kind == EventKind::Updated && !watched.is_empty() && !watched.iter().any(|name| changed.contains(name))
+    {
+        return false;
+    }
+    let is_of_child = matches!(kind, EventKind::ChildCreated | EventKind::ChildDeleted);
+    let criteria =
+        extra::texts(subscription, extra::CRITERIA).iter().filter_map(|criterion| criterion.split_once('='));
+    let criteria = criteria.filter(|(name, _)| is_of_child || *name != "ty");
+    let criteria: Vec<_> = criteria.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+    // They were checked when they were stored.
+    criteria.is_empty()
+        || Filter::new(criteria)
+            .ok()
+            .zip(Shown::new(scl, "", view))
+            .is_some_and(|(filter, shown)| filter.matches_alone(&shown))
+}
+
+/// Returns the part of a subscription's view that each of its events carries, so that it outlives the subscription.
+pub fn terms(view: &Representation) -> Representation {
+    view::reduced(
+        view,
+        &["nct", "cr", "nec", extra::IS_OLD, extra::BATCH_SIZE, extra::BATCH_DELAY, extra::PAUSE],
+    )
+}
+
+/// The events at the head of a queue that go in one notification.
+pub struct Batch<'a> {
+    /// The events, without those whose resource is gone. There may be none.
+    pub events: Vec<&'a Event>,
+    /// True if the subscription wants batches.
+    pub is_aggregated: bool,
+    /// The time until which the batch waits for more; `None` if it is complete.
+    pub open_until: Option<Timestamp>,
+    /// The last entry that it covers.
+    pub up_to: u64,
+}
+
+/// Returns the next notification of a queue; `None` if its head is no event.
+pub fn next_batch(entries: &[OutboxEntry]) -> Option<Batch<'_>> {
+    let mut events = entries.iter().map_while(|entry| match &entry.message {
+        Message::Event(event) => Some((entry, event)),
+        _ => None,
+    });
+    let (head, first) = events.next()?;
+    let size = first.subscription.long(extra::BATCH_SIZE).filter(|_| first.kind != EventKind::End);
+    let others = usize::try_from(size.unwrap_or(1) - 1).unwrap_or(0);
+    let others = events.take_while(|(_, event)| event.kind != EventKind::End).take(others);
+    let covered: Vec<_> = [(head, first)].into_iter().chain(others).collect();
+    let is_short = size.is_some_and(|size| usize::try_from(size).is_ok_and(|size| covered.len() < size));
+    let delay = first.subscription.long(extra::BATCH_DELAY).unwrap_or(0);
+    let is_open = is_short && covered.len() == entries.len();
+    let is_there = |event: &&Event| event.kind == EventKind::End || event.resource != EventResource::None;
+    Some(Batch {
+        is_aggregated: size.is_some(),
+        open_until: is_open.then(|| Timestamp(head.at.0.saturating_add(delay))),
+        up_to: covered.last().map_or(head.sequence, |(entry, _)| entry.sequence),
+        events: covered.into_iter().map(|(_, event)| event).filter(is_there).collect(),
+    })
+}

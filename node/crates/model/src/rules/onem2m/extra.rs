@@ -1,0 +1,124 @@
+//! Names of the extras that are no attributes of oneM2M either: what the server derives from these, and what a view adds. All
+//! are stored or sent, so none may change.
+
+use super::types::TYPES;
+use crate::{Representation, Value, value::NamedReference};
+
+/// The number of the type. Every resource that oneM2M has created has it.
+pub const TYPE: &str = "ty";
+/// The kind of a management object.
+pub const DEFINITION: &str = "mgd";
+/// The name of an application, if that is not its id.
+pub const NAME: &str = "rn";
+/// The creator of a resource, if the default access right would not admit it otherwise.
+pub const OWNER: &str = "owner";
+/// The token of the claim on a name below CSEBase.
+pub const CLAIM: &str = "claim";
+/// The policies of a resource; accessRightID is the first.
+pub const POLICIES: &str = "acpi";
+/// The policies of a group's fan-outs; membersContentAccessRightID is the first.
+pub const MEMBER_POLICIES: &str = "macp";
+/// The members of a group as the client wrote them.
+pub const MEMBERS: &str = "mid";
+/// Marks a content that is a JSON value other than a text.
+pub const IS_JSON: &str = "isJson";
+/// Of a container its state tag. Of an instance, how often its container had been updated.
+pub const STATE_TAG: &str = "st";
+/// The time at which an instance expires.
+pub const EXPIRY: &str = "et";
+
+/// The rules in `pv`.
+pub const RULES: &str = "rules";
+/// The rules in `pvs`.
+pub const SELF_RULES: &str = "selfRules";
+
+/// The targets of a subscription.
+pub const TARGETS: &str = "nu";
+/// The target that learns of a subscription's end.
+pub const END_TARGET: &str = "su";
+/// The number of notifications after which a subscription ends.
+pub const COUNTER: &str = "exc";
+/// The event types of a subscription, a bit for each.
+pub const EVENTS: &str = "events";
+/// Its conditions on the resource of an event, each `name=value` as in a filter.
+pub const CRITERIA: &str = "criteria";
+/// The attributes of which one has to change.
+pub const WATCHED: &str = "watched";
+/// The number of notifications in a batch.
+pub const BATCH_SIZE: &str = "batchSize";
+/// Milliseconds for which a batch collects.
+pub const BATCH_DELAY: &str = "batchDelay";
+/// Milliseconds between two notifications.
+pub const PAUSE: &str = "pause";
+/// Marks a subscription of a client before release 3.
+pub const IS_OLD: &str = "isOld";
+
+/// In a view: the address of the resource.
+pub const ADDRESS: &str = "href";
+/// In a view: the name of the application above the resource, if that is not its id.
+pub const ROOT_NAME: &str = "rootName";
+/// In a view of an application: the address of its polling channel.
+pub const CHANNEL: &str = "channel";
+
+/// The names above that no table has, and those of the structures of rules (`policy`).
+const NAMES: [&str; 27] = [
+    TYPE,
+    NAME,
+    OWNER,
+    CLAIM,
+    IS_JSON,
+    RULES,
+    SELF_RULES,
+    EVENTS,
+    CRITERIA,
+    WATCHED,
+    BATCH_SIZE,
+    BATCH_DELAY,
+    PAUSE,
+    IS_OLD,
+    ROOT_NAME,
+    CHANNEL,
+    "Rules",
+    "Rule",
+    "Context",
+    "rule",
+    "acor",
+    "acop",
+    "acco",
+    "actw",
+    "acip",
+    "acod",
+    "acaf",
+];
+
+/// Returns every name that an extra, or a structure in one, may have.
+pub fn names() -> impl Iterator<Item = &'static str> {
+    let attributes = TYPES.iter().flat_map(|of| of.attributes).map(|attribute| attribute.name);
+    attributes.chain(NAMES)
+}
+
+/// Returns the extras of a resource.
+pub fn of(resource: &Representation) -> impl Iterator<Item = &(&'static str, Value)> {
+    resource.attributes.iter().filter(|(name, _)| resource.resource_type.attribute(name).is_none())
+}
+
+/// Returns the references under a name; none if there are none.
+pub fn references<'a>(resource: &'a Representation, name: &str) -> &'a [NamedReference] {
+    match resource.get(name) {
+        Some(Value::References(references)) => references,
+        _ => &[],
+    }
+}
+
+/// Returns the texts under a name; none if there are none.
+pub fn texts<'a>(resource: &'a Representation, name: &str) -> &'a [String] {
+    match resource.get(name) {
+        Some(Value::List(texts)) => texts,
+        _ => &[],
+    }
+}
+
+/// Returns true if an attribute is there and true.
+pub fn is_set(resource: &Representation, name: &str) -> bool {
+    resource.get(name) == Some(&Value::Bool(true))
+}

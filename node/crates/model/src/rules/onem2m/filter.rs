@@ -1,0 +1,295 @@
+//! Filter criteria (docs/standard/onem2m/requests.md 6): conditions on a resource, its parent or one of its children.
+
+mod labels;
+
+use super::{
+    shown::Shown,
+    types::{Shape, TYPES},
+};
+use crate::{Refusal, StatusCode, Timestamp, Value};
+use labels::LabelTest;
+
+/// Maximum number of values in all conditions.
+const VALUES_MAX: usize = 64;
+/// Attributes that every resource has.
+const UNIVERSAL: [&str; 5] = ["rn", "ri", "pi", "ty", "aei"];
+/// Conditions that compare: the parameter, the attribute, and whether the value is the least one or the first that is too much.
+const BOUNDS: [(&str, &str, bool); 10] = [
+    ("cra", "ct", true),
+    ("crb", "ct", false),
+    ("ms", "lt", true),
+    ("us", "lt", false),
+    ("exa", "et", true),
+    ("exb", "et", false),
+    ("stb", "st", true),
+    ("sts", "st", false),
+    ("sza", "cs", true),
+    ("szb", "cs", false),
+];
+/// Conditions with a name of their own on a relative.
+const RELATIVES: [(&str, Subject, &str); 4] = [
+    ("clbl", Subject::Child, "lbl"),
+    ("chty", Subject::Child, "ty"),
+    ("palb", Subject::Parent, "lbl"),
+    ("pty", Subject::Parent, "ty"),
+];
+/// Conditions of the standard that are not implemented.
+const UNSUPPORTED: [&str; 6] = ["cfs", "cfq", "smf", "gmty", "geom", "gsf"];
+
+/// Selects resources.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct Filter {
+    parameters: Vec<(String, String)>,
+    conditions: Vec<Condition>,
+    /// True if one condition is enough (`fo=2`).
+    is_any: bool,
+    /// True if the right to discover is needed (`fu=1`), else that to read.
+    pub is_discovery: bool,
+    /// `lvl`: how far below the target.
+    pub levels_max: Option<usize>,
+    /// `lim`
+    pub results_max: Option<usize>,
+    /// Number of results to leave out: one less than `ofst`.
+    pub skipped: usize,
+    /// `la`: only so many of the newest instances of each container are looked at.
+    pub newest: Option<u64>,
+}
+
+/// The resource that a condition is about.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Subject {
+    /// The resource itself.
+    Own,
+    /// Its parent.
+    Parent,
+    /// Any of its children.
+    Child,
+}
+
+#[derive(Clone, PartialEq, Debug)]
+struct Condition {
+    subject: Subject,
+    attribute: String,
+    test: Test,
+}
+
+#[derive(Clone, PartialEq, Debug)]
+enum Test {
+    /// One of these values, in which `*` stands for any characters. A label is compared as it is.
+    AnyOf(Vec<String>),
+    From(i64),
+    Below(i64),
+    Labels(LabelTest),
+}
+
+impl Filter {
+    /// Reads the parameters of a request; one that has several values stands several times.
+    ///
+    /// # Errors
+    /// The refusal names the parameter.
+    pub fn new(parameters: Vec<(String, String)>) -> Result<Filter, Refusal> {
+        if parameters.len() > VALUES_MAX {
+            return Err(Refusal::attribute("fc", format_args!("more than {VALUES_MAX} conditions")));
+        }
+        let mut filter = Filter::default();
+        for (name, value) in &parameters {
+            filter.read(name, value)?;
+        }
+        Ok(Filter { parameters, ..filter })
+    }
+
+    /// Returns the parameters that it was made of.
+    pub fn parameters(&self) -> &[(String, String)] {
+        &self.parameters
+    }
+
+    /// Returns the values of which an attribute of every result has one; `None` if a result may have any.
+    pub fn demanded(&self, attribute: &str) -> Option<&[String]> {
+        match self.demanded_test(attribute, |test| matches!(test, Test::AnyOf(_)))? {
+            Test::AnyOf(values) => Some(values),
+            _ => None,
+        }
+    }
+
+    /// Returns the earliest creation time of a result, and the first that is too late.
+    pub fn creation_times(&self) -> (Option<Timestamp>, Option<Timestamp>) {
+        let bound = |is_it: fn(&Test) -> bool| match self.demanded_test("ct", is_it)? {
+            Test::From(at) | Test::Below(at) => Some(Timestamp(*at)),
+            _ => None,
+        };
+        (bound(|test| matches!(test, Test::From(_))), bound(|test| matches!(test, Test::Below(_))))
+    }
+
+    /// Returns true if a resource matches. `relatives` is called only for conditions on them.
+    ///
+    /// # Errors
+    /// Those of `relatives`.
+    pub fn matches<E>(
+        &self,
+        resource: &Shown,
+        mut relatives: impl FnMut(Subject) -> Result<Vec<Shown>, E>,
+    ) -> Result<bool, E> {
+        for condition in &self.conditions {
+            let holds = match condition.subject {
+                Subject::Own => condition.holds(resource),
+                subject => relatives(subject)?.iter().any(|relative| condition.holds(relative)),
+            };
+            if holds == self.is_any {
+                return Ok(holds);
+            }
+        }
+        Ok(!self.is_any || self.conditions.is_empty())
+    }
+
+    /// Returns true if a resource matches; conditions on its relatives do not hold.
+    pub fn matches_alone(&self, resource: &Shown) -> bool {
+        let Ok(matches) = self.matches::<std::convert::Infallible>(resource, |_| Ok(Vec::new()));
+        matches
+    }
+
+    fn demanded_test(&self, attribute: &str, is_it: impl Fn(&Test) -> bool) -> Option<&Test> {
+        let mut own = self.conditions.iter().filter(|condition| condition.subject == Subject::Own);
+        let condition = own.find(|condition| condition.attribute == attribute && is_it(&condition.test))?;
+        (!self.is_any || self.conditions.len() == 1).then_some(&condition.test)
+    }
+
+    fn read(&mut self, name: &str, value: &str) -> Result<(), Refusal> {
+        let wrong = |expected: &str| Refusal::attribute(name, format_args!("{value} is no {expected}"));
+        let count = || value.parse::<u32>().map_err(|_| wrong("whole number"));
+        match (name, value) {
+            ("fu", "1" | "2") => self.is_discovery = value == "1",
+            ("fo", "1" | "2") => self.is_any = value == "2",
+            ("fu" | "fo", _) => return Err(wrong("value of it; 1 and 2 are")),
+            ("lvl", _) => self.levels_max = Some(count()? as usize),
+            ("lim", _) => self.results_max = Some(count()? as usize),
+            ("ofst", _) => self.skipped = count()?.saturating_sub(1) as usize,
+            ("la", _) => self.newest = Some(count()?.into()),
+            ("lbq", _) => {
+                let test =
+                    LabelTest::parse(value).ok_or_else(|| wrong("expression such as `color EQ red`"))?;
+                self.add(Subject::Own, "lbl", Test::Labels(test));
+            }
+            ("cty", _) => self.add_value(Subject::Own, "cty", value),
+            _ if UNSUPPORTED.contains(&name) => {
+                return Err(Refusal::new(StatusCode::NotImplemented, format!("{name}: not implemented")));
+            }
+            _ => match BOUNDS.iter().find(|(known, ..)| *known == name) {
+                Some((_, attribute, is_least)) => {
+                    let bound = match *attribute {
+                        "st" | "cs" => count()?.into(),
+                        _ => parse_time(value).ok_or_else(|| wrong("time such as 20261223T130122"))?.0,
+                    };
+                    self.add(
+                        Subject::Own,
+                        attribute,
+                        if *is_least { Test::From(bound) } else { Test::Below(bound) },
+                    );
+                }
+                None => {
+                    let (subject, attribute) = subject_of(name)?;
+                    if attribute == "ty" {
+                        count()?;
+                    }
+                    self.add_value(subject, attribute, value);
+                }
+            },
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, subject: Subject, attribute: &str, test: Test) {
+        self.conditions.push(Condition { subject, attribute: attribute.to_owned(), test });
+    }
+
+    /// Values for the same attribute are one condition.
+    fn add_value(&mut self, subject: Subject, attribute: &str, value: &str) {
+        for condition in &mut self.conditions {
+            if let Test::AnyOf(values) = &mut condition.test
+                && (condition.subject, condition.attribute.as_str()) == (subject, attribute)
+            {
+                return values.push(value.to_owned());
+            }
+        }
+        self.add(subject, attribute, Test::AnyOf(vec![value.to_owned()]));
+    }
+}
+
+/// Returns the resource and the attribute that a parameter asks for.
+fn subject_of(name: &str) -> Result<(Subject, &str), Refusal> {
+    if let Some((_, subject, attribute)) = RELATIVES.iter().find(|(known, ..)| *known == name) {
+        return Ok((*subject, attribute));
+    }
+    let (subject, attribute) = match name.split_once('.') {
+        Some(("p", attribute)) => (Subject::Parent, attribute),
+        Some(("c", attribute)) => (Subject::Child, attribute),
+        _ => (Subject::Own, name),
+    };
+    let mut attributes = TYPES.iter().filter_map(|of| of.attribute(attribute));
+    let is_comparable = attributes.any(|attribute| !matches!(attribute.shape, Shape::Json | Shape::Time));
+    if is_comparable || UNIVERSAL.contains(&attribute) {
+        Ok((subject, attribute))
+    } else {
+        Err(Refusal::attribute(name, "is no parameter, and no attribute that a filter can compare"))
+    }
+}
+
+impl Condition {
+    fn holds(&self, resource: &Shown) -> bool {
+        let is_media_type = self.attribute == "cty";
+        let value = resource.get(if is_media_type { "con" } else { &self.attribute });
+        match (&self.test, value) {
+            (Test::Labels(test), Some(Value::List(labels))) => test.holds(labels),
+            (Test::Labels(test), _) => test.holds(&[]),
+            (Test::From(least), Some(Value::Long(own) | Value::Datetime(Timestamp(own)))) => own >= least,
+            (Test::Below(limit), Some(Value::Long(own) | Value::Datetime(Timestamp(own)))) => own < limit,
+            (Test::AnyOf(labels), Some(Value::List(own))) if self.attribute == "lbl" => {
+                labels.iter().any(|label| own.contains(label))
+            }
+            (Test::AnyOf(types), Some(Value::Content(content))) if is_media_type => {
+                let bare =
+                    |media_type: &str| media_type.split([';', ':']).next().map(|bare| bare.trim().to_owned());
+                let own = content.content_type.as_deref().and_then(bare);
+                types.iter().any(|media_type| bare(media_type) == own)
+            }
+            (Test::AnyOf(patterns), Some(own)) => patterns.iter().any(|pattern| is_like(pattern, own)),
+            _ => false,
+        }
+    }
+}
+
+fn is_like(pattern: &str, value: &Value) -> bool {
+    match value {
+        Value::Text(text) => fits(pattern, text),
+        Value::Long(number) => fits(pattern, &number.to_string()),
+        Value::Bool(truth) => fits(pattern, &truth.to_string()),
+        Value::List(texts) => texts.iter().any(|text| fits(pattern, text)),
+        Value::Content(content) => std::str::from_utf8(&content.bytes).is_ok_and(|text| fits(pattern, text)),
+        _ => false,
+    }
+}
+
+/// Returns true if a text fits a pattern in which `*` stands for any characters.
+pub fn fits(pattern: &str, text: &str) -> bool {
+    let Some((first, others)) = pattern.split_once('*') else { return pattern == text };
+    let (inner, last) = others.rsplit_once('*').unwrap_or(("", others));
+    let between = text.strip_prefix(first).and_then(|rest| rest.strip_suffix(last));
+    let rest =
+        |between| inner.split('*').try_fold(between, |rest: &str, part| Some(rest.split_once(part)?.1));
+    between.and_then(rest).is_some()
+}
+
+/// Reads `20261223T130122`, with or without a fraction.
+pub fn parse_time(text: &str) -> Option<Timestamp> {
+    let (date, clock) = text.split_once('T')?;
+    if date.len() != 8 || clock.len() < 6 || !text.is_ascii() {
+        return None;
+    }
+    let (year, month_and_day) = date.split_at(4);
+    let (month, day) = month_and_day.split_at(2);
+    let (hour, rest) = clock.split_at(2);
+    let (minute, second) = rest.split_at(2);
+    Timestamp::parse(&format!("{year}-{month}-{day}T{hour}:{minute}:{}", second.replace(',', ".")))
+}
+
+#[cfg(test)]
+mod tests;

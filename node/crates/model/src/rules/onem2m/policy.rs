@@ -1,0 +1,266 @@
+//! The rules of an access control policy (docs/standard/onem2m/procedures.md 3).
+//!
+//! An accessRight that oneM2M has written keeps its rules, and they decide for both standards. Its `permissions` show ETSI
+//! clients those rules that they can express. While it has others, these clients cannot change it: they would drop a condition
+//! that they never saw.
+
+mod context;
+
+pub use context::{Context, is_network, is_window};
+
+use super::{
+    extra,
+    filter::fits,
+    id::{self, ADMINISTRATOR},
+    types::{Type, number},
+};
+use crate::{
+    Body, Method, Path, Representation, RequestPrimitive, Scl, Timestamp, Value,
+    value::{Struct, struct_of},
+};
+use std::net::IpAddr;
+
+/// Flags of a permission, and their numbers in `acop`.
+pub const OPERATIONS: [(&str, i64); 5] =
+    [("CREATE", 1), ("READ", 2), ("WRITE", 4), ("DELETE", 8), ("DISCOVER", 32)];
+/// The number of NOTIFY. A permission has it if it has all flags.
+pub const NOTIFY: i64 = 16;
+/// `acop` of all operations.
+pub const EVERYTHING: i64 = 63;
+/// The originator that stands for everybody.
+pub const EVERYBODY: &str = "all";
+
+/// One rule of a policy.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Rule {
+    /// `acor`: [`EVERYBODY`], ids as [`id::originator`] writes them, in which `*` stands for any characters up to a slash, and
+    /// addresses of groups.
+    pub originators: Vec<String>,
+    /// `acop`
+    pub operations: i64,
+    /// `acco`: one of them has to hold, if there are any.
+    pub contexts: Vec<Context>,
+    /// `acod`: the only types that may be created, if there are any: `3` anywhere, `2/3` below an AE.
+    pub child_types: Vec<String>,
+    /// `acaf`
+    pub needs_proof: bool,
+}
+
+/// The facts of a request that conditions ask for. A condition on an unknown one does not hold.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Circumstances {
+    /// The leader's time.
+    pub now: Option<Timestamp>,
+    /// The client's address.
+    pub source: Option<IpAddr>,
+    /// True if the entity has proved who it is.
+    pub is_proved: bool,
+    /// For a CREATE: the numbers of the parent's type and of the child's.
+    pub creation: Option<(u32, u32)>,
+}
+
+impl Circumstances {
+    /// Returns those of a request. One of ETSI M2M does not say where it comes from.
+    pub fn of(request: &RequestPrimitive, now: Timestamp) -> Circumstances {
+        let creation = match (&request.body, request.target.segments()) {
+            _ if request.method != Method::Create => None,
+            (Body::Representation(child), segments) => {
+                Type::of(child).map(|child| match (child.number, segments) {
+                    (number::MGMT_OBJ, _) => (number::NODE, child.number),
+                    (_, [.., collection, _, _]) => (number_in(collection), child.number),
+                    _ => (number::CSE_BASE, child.number),
+                })
+            }
+            (_, [.., collection]) if collection == "contentInstances" => {
+                Some((number::CONTAINER, number::INSTANCE))
+            }
+            _ => None,
+        };
+        let onem2m = request.onem2m.as_deref();
+        Circumstances {
+            now: Some(now),
+            source: onem2m.and_then(|onem2m| onem2m.source),
+            is_proved: onem2m.is_some_and(|onem2m| onem2m.is_proved),
+            creation,
+        }
+    }
+}
+
+/// Returns the number of the type of a collection's members, as far as they take children.
+fn number_in(collection: &str) -> u32 {
+    match collection {
+        "applications" => number::AE,
+        "scls" => number::REMOTE_CSE,
+        "groups" => number::GROUP,
+        _ => number::CONTAINER,
+    }
+}
+
+impl Rule {
+    /// Returns true if an originator is among those of the rule, without its groups.
+    pub fn names(&self, originator: &str) -> bool {
+        let is_like = |pattern: &str| {
+            pattern.split('/').count() == originator.split('/').count()
+                && pattern.split('/').zip(originator.split('/')).all(|(pattern, part)| fits(pattern, part))
+        };
+        self.originators.iter().any(|pattern| pattern == EVERYBODY || is_like(pattern))
+    }
+
+    /// Returns the addresses of the groups among its originators.
+    pub fn groups<'a>(&'a self, scl: &'a Scl) -> impl Iterator<Item = &'a str> {
+        self.originators.iter().map(String::as_str).filter(|originator| is_group(scl, originator))
+    }
+
+    /// Returns true if the rule allows an operation now, to those whom it names.
+    pub fn allows(&self, operation: i64, circumstances: &Circumstances) -> bool {
+        let is_listed = |(parent, child): (u32, u32)| {
+            self.child_types.contains(&child.to_string())
+                || self.child_types.contains(&format!("{parent}/{child}"))
+        };
+        self.operations & operation != 0
+            && (circumstances.is_proved || !self.needs_proof)
+            && (self.contexts.is_empty() || self.contexts.iter().any(|context| context.holds(circumstances)))
+            && (operation != 1
+                || self.child_types.is_empty()
+                || circumstances.creation.is_some_and(is_listed))
+    }
+
+    /// Returns the rule as a permission; `None` if that would allow more.
+    fn permission(&self, scl: &Scl) -> Option<Value> {
+        let has_conditions = !self.contexts.is_empty() || !self.child_types.is_empty() || self.needs_proof;
+        if has_conditions || self.operations == EVERYTHING - NOTIFY {
+            return None;
+        }
+        let mut references = Vec::new();
+        // The SCL itself needs no permission, and as a holder it would stand for all its applications.
+        for originator in self.originators.iter().filter(|one| *one != EVERYBODY && *one != ADMINISTRATOR) {
+            let holder = match id::application_id(originator) {
+                Some(id) => scl.address(&Path::scl_base().child("applications").child(id)),
+                None if is_group(scl, originator) => originator.clone(),
+                None => return None,
+            };
+            references.push(("holderRef", Value::Text(holder)));
+        }
+        let mut holders = Vec::new();
+        if !references.is_empty() {
+            holders.push(("holderRefs", struct_of("HolderRefListType", references)));
+        }
+        if self.originators.iter().any(|originator| originator == EVERYBODY) {
+            holders.push(("all", Value::Empty));
+        }
+        let flags = OPERATIONS.iter().filter(|(_, number)| self.operations & number != 0);
+        let flags = flags.map(|(name, _)| ("flag", Value::Text((*name).to_owned()))).collect();
+        let fields = vec![
+            ("permissionFlags", struct_of("PermissionFlagListType", flags)),
+            ("permissionHolders", struct_of("PermissionHolderType", holders)),
+        ];
+        Some(struct_of("PermissionType", fields))
+    }
+}
+
+fn is_group(scl: &Scl, originator: &str) -> bool {
+    originator.starts_with(&scl.base) && originator.rsplit('/').nth(1) == Some("groups")
+}
+
+/// Returns the permissions that show these rules to ETSI clients.
+pub fn permissions(scl: &Scl, rules: &[Rule]) -> Value {
+    let permissions = rules.iter().filter_map(|rule| rule.permission(scl));
+    struct_of("PermissionListType", permissions.map(|permission| ("permission", permission)).collect())
+}
+
+/// Returns true if an accessRight has a rule that ETSI clients do not see.
+pub fn has_hidden_rules(scl: &Scl, access_right: &Representation) -> bool {
+    let all = [extra::RULES, extra::SELF_RULES].into_iter().filter_map(|name| read(access_right, name));
+    all.flatten().any(|rule| rule.permission(scl).is_none())
+}
+
+/// Returns rules as they are stored.
+pub fn stored(rules: &[Rule]) -> Value {
+    let list = |texts: &Vec<String>| Value::List(texts.clone());
+    let context = |context: &Context| {
+        (
+            "acco",
+            struct_of("Context", vec![("actw", list(&context.windows)), ("acip", list(&context.networks))]),
+        )
+    };
+    let rule = |rule: &Rule| {
+        let mut fields = vec![
+            ("acor", list(&rule.originators)),
+            ("acop", Value::Long(rule.operations)),
+            ("acod", list(&rule.child_types)),
+            ("acaf", Value::Bool(rule.needs_proof)),
+        ];
+        fields.extend(rule.contexts.iter().map(context));
+        ("rule", struct_of("Rule", fields))
+    };
+    struct_of("Rules", rules.iter().map(rule).collect())
+}
+
+/// Returns the rules that an accessRight has under [`extra::RULES`] or [`extra::SELF_RULES`]; `None` if its permissions decide.
+pub fn read(access_right: &Representation, name: &str) -> Option<Vec<Rule>> {
+    let Value::Struct(rules) = access_right.get(name)? else { return None };
+    let list = |of: &Struct, name| match of.get(name) {
+        Some(Value::List(texts)) => texts.clone(),
+        _ => Vec::new(),
+    };
+    let context =
+        |context: &Struct| Context { windows: list(context, "actw"), networks: list(context, "acip") };
+    let rule = |rule: &Struct| Rule {
+        originators: list(rule, "acor"),
+        operations: match rule.get("acop") {
+            Some(Value::Long(operations)) => *operations,
+            _ => 0,
+        },
+        contexts: rule.structs("acco").map(context).collect(),
+        child_types: list(rule, "acod"),
+        needs_proof: rule.get("acaf") == Some(&Value::Bool(true)),
+    };
+    Some(rules.structs("rule").map(rule).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{ResourceType, fixture};
+
+    fn rule(originators: &[&str], operations: i64) -> Rule {
+        Rule {
+            originators: originators.iter().map(|&one| one.to_owned()).collect(),
+            operations,
+            ..Rule::default()
+        }
+    }
+
+    #[test]
+    fn a_star_stands_for_characters_up_to_a_slash() {
+        let names =
+            |pattern: &str| ["Cmeter", "S1", "/gw", "/gw/Cmeter"].map(|one| rule(&[pattern], 2).names(one));
+        assert_eq!(names("all"), [true; 4]);
+        assert_eq!(names("*"), [true, true, false, false]);
+        assert_eq!(names("C*"), [true, false, false, false]);
+        assert_eq!(names("/gw"), [false, false, true, false]);
+        assert_eq!(names("/*/C*r"), [false, false, false, true]);
+    }
+
+    #[test]
+    fn a_rule_that_etsi_m2m_would_widen_is_hidden_from_it() {
+        let is_hidden = |rule: Rule| {
+            let mut right = Representation::new(ResourceType::AccessRight);
+            right.set(extra::RULES, stored(std::slice::from_ref(&rule)));
+            assert_eq!(read(&right, extra::RULES), Some(vec![rule]));
+            has_hidden_rules(&fixture::scl(), &right)
+        };
+        assert!(!is_hidden(rule(&["all", "Cmeter", "Cetsi-meter", "CAdmin", "/m2m/groups/g"], 63)));
+        let window = Context { windows: vec!["* * 8-18 * * * *".to_owned()], networks: Vec::new() };
+        for hidden in [
+            rule(&["C*"], 2),
+            rule(&["/gw"], 2),
+            rule(&["all"], 47),
+            Rule { needs_proof: true, ..rule(&["all"], 2) },
+            Rule { child_types: vec!["3".to_owned()], ..rule(&["all"], 1) },
+            Rule { contexts: vec![window], ..rule(&["all"], 2) },
+        ] {
+            assert!(is_hidden(hidden.clone()), "{hidden:?}");
+        }
+    }
+}

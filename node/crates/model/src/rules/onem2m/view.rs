@@ -1,0 +1,116 @@
+//! Views: a stored resource with its extras, its address, and what other records say of it. A view is all that an edge needs
+//! to show the resource (`shown`).
+
+use super::{address, extra};
+use crate::{
+    Path, Representation, ResourceType, Scl, TreeView, Value,
+    record::{Instance, Resource},
+    represent,
+    tree::Tree,
+};
+
+/// Returns the view of a resource.
+///
+/// # Errors
+/// This replica cannot read its own state and must stop.
+pub fn of_resource<V: TreeView>(tree: &Tree<'_, V>, resource: Resource) -> Result<Representation, V::Error> {
+    let Resource { path, representation: mut view, version, .. } = resource;
+    view.set(extra::ADDRESS, Value::Text(tree.scl.address(&path)));
+    if view.resource_type.is_container()
+        && let Some(state) = tree.instances(&path)?
+    {
+        // Both count from 1.
+        let changes = (version + state.next).saturating_sub(2);
+        for (name, number) in [("cni", state.count), ("cbs", state.bytes), (extra::STATE_TAG, changes)] {
+            view.set(name, Value::Long(i64::try_from(number).unwrap_or(i64::MAX)));
+        }
+    }
+    Ok(view)
+}
+
+/// Returns the view of an instance.
+pub fn of_instance(scl: &Scl, container: &Path, instance: &Instance) -> Representation {
+    let mut view = represent::instance(scl, container, instance, true);
+    view.attributes.extend(instance.extras.iter().cloned());
+    let sequence = i64::try_from(instance.sequence).unwrap_or(i64::MAX);
+    view.set(
+        extra::STATE_TAG,
+        Value::Long(sequence.saturating_add(view.long(extra::STATE_TAG).unwrap_or(0))),
+    );
+    view
+}
+
+/// Returns the view of the resource or instance at a path.
+///
+/// # Errors
+/// This replica cannot read its own state and must stop.
+pub fn at<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Option<Representation>, V::Error> {
+    if let Some(resource) = tree.resource(path)? {
+        return of_resource(tree, resource).map(Some);
+    }
+    let instance = address::instance(tree, path)?.zip(address::in_container(path));
+    Ok(instance.map(|(instance, (container, _))| of_instance(tree.scl, &container, &instance)))
+}
+
+/// Returns the name of the application at or above a path, if that is not its id.
+///
+/// # Errors
+/// This replica cannot read its own state and must stop.
+pub fn root_name<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Option<String>, V::Error> {
+    if path.segments().first().is_none_or(|collection| collection != "applications") {
+        return Ok(None);
+    }
+    let root = tree.resource(&path.subtree().path())?;
+    Ok(root.and_then(|root| root.representation.text(extra::NAME).map(str::to_owned)))
+}
+
+/// Returns a view with nothing but what tells its type and its addresses, and these further attributes.
+pub fn reduced(view: &Representation, further: &[&str]) -> Representation {
+    let is_kept = |name: &str| {
+        [extra::ADDRESS, extra::ROOT_NAME, extra::NAME, extra::TYPE, extra::DEFINITION].contains(&name)
+            || further.contains(&name)
+    };
+    let attributes = view.attributes.iter().filter(|(name, _)| is_kept(name)).cloned().collect();
+    Representation { resource_type: view.resource_type, attributes }
+}
+
+/// Returns the answer to a question for the place of a resource; `None` if there is none. The newest and the oldest instance
+/// of a container always have a place, as members of groups.
+///
+/// # Errors
+/// This replica cannot read its own state and must stop.
+pub fn location<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Option<Representation>, V::Error> {
+    let is_end = address::in_container(path).is_some_and(|(_, id)| id == "latest" || id == "oldest");
+    let view =
+        if is_end { Some(Representation::new(ResourceType::ContentInstance)) } else { at(tree, path)? };
+    let Some(view) = view else { return Ok(None) };
+    // The members of a group are checked against these when they change.
+    let mut location = reduced(&view, &["mt", "csy", "memberType", "consistencyStrategy"]);
+    location.set(extra::ADDRESS, Value::Text(tree.scl.address(path)));
+    if let Some(name) = root_name(tree, path)? {
+        location.set(extra::ROOT_NAME, Value::Text(name));
+    }
+    Ok(Some(location))
+}
+
+/// Returns the ways to reach an application: its points of access, and its polling channel.
+///
+/// # Errors
+/// This replica cannot read its own state and must stop.
+pub fn contact<V: TreeView>(tree: &Tree<'_, V>, resource: Resource) -> Result<Representation, V::Error> {
+    let channel = polling_channel(tree, &resource.path.child("notificationChannels"))?;
+    let mut contact = reduced(&of_resource(tree, resource)?, &["poa", "rr", "aPoC"]);
+    if let Some(channel) = channel {
+        contact.set(extra::CHANNEL, Value::Text(tree.scl.address(&channel)));
+    }
+    Ok(contact)
+}
+
+/// Returns the channel in a collection that oneM2M has created; there is at most one.
+///
+/// # Errors
+/// This replica cannot read its own state and must stop.
+pub fn polling_channel<V: TreeView>(tree: &Tree<'_, V>, channels: &Path) -> Result<Option<Path>, V::Error> {
+    let mut channels = tree.children(channels)?.into_iter();
+    Ok(channels.find(|channel| channel.representation.get(extra::TYPE).is_some()).map(|channel| channel.path))
+}

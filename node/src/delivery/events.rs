@@ -1,0 +1,107 @@
+//! One attempt to deliver the head of a queue of oneM2M's events. An edge writes the notification and finds the way to its
+//! target.
+
+use super::{
+    attempt::{self, Failure, QueueAction, TRIES_MIN, Verdict},
+    counters::Fate,
+    courier::CourierContext,
+    failures::Subscriber,
+    source::{Source, SourceError},
+    tries::Tries,
+};
+use banyan_model::{
+    Operation, Path, StatusCode,
+    onem2m::{
+        event::{self, Batch, Event, EventKind},
+        extra, id,
+    },
+    outbox::{Message, OutboxEntry},
+};
+use banyan_proto::v1::{self, DeliveryJob, EdgeAbility, delivery_job::What};
+use std::time::Duration;
+
+/// Sends the next notification of a queue, if it is due.
+pub(super) async fn deliver<S: Source>(
+    source: &S,
+    context: &CourierContext,
+    queue: &Path,
+    tries: Tries,
+) -> Result<QueueAction, SourceError> {
+    let mut entries = source.entries(queue, 1)?;
+    if let Some(size) = batch_size(&entries) {
+        entries = source.entries(queue, size)?;
+    }
+    let (Some(head), Some(batch)) = (entries.first(), event::next_batch(&entries)) else {
+        return Ok(QueueAction::Rest);
+    };
+    if let Some(delay) = batch.open_until.map(|until| source.until(until)).filter(|delay| !delay.is_zero()) {
+        return Ok(QueueAction::Held(delay));
+    }
+    let acknowledgement = Operation::Acknowledge { queue: queue.clone(), up_to: batch.up_to };
+    let Some(&first) = batch.events.first() else {
+        source.operate(acknowledgement).await?;
+        return Ok(QueueAction::Again(Duration::ZERO));
+    };
+    let subscription =
+        first.subscription.text(extra::ADDRESS).and_then(|address| source.scl().local_path(address));
+    let subscription = subscription.unwrap_or_default();
+    if first.kind != EventKind::End && !source.may_notify(&subscription).await? {
+        context.counters.count(Fate::Refused);
+        let final_status = Some(StatusCode::PermissionDenied);
+        source.operate(Operation::EndSubscription { path: subscription, final_status }).await?;
+        return Ok(QueueAction::Again(Duration::ZERO));
+    }
+    let subscriber = Subscriber::new(&first.subscriber, &first.target);
+    let due = batch.open_until.unwrap_or(head.at);
+    let is_overdue =
+        source.since(due) >= context.config.give_up_after && tries.failed.saturating_add(1) >= TRIES_MIN;
+    let why = match send(context, &batch, head).await {
+        Verdict::Taken => {
+            context.counters.count(Fate::Confirmed);
+            context.failures.contact_is_back(&subscriber);
+            source.operate(acknowledgement).await?;
+            return Ok(QueueAction::Again(pause(first)));
+        }
+        Verdict::Gone(why) => why,
+        Verdict::Hopeless(why) => why.to_owned(),
+        Verdict::Failed(Failure { why, is_refusal, .. })
+            if is_overdue || is_refusal && tries.are_refused_for(context.config.refused_give_up_after) =>
+        {
+            why
+        }
+        Verdict::Failed(failure) => {
+            context.failures.record(queue, Some(&subscriber), tries.failed.saturating_add(1), &failure.why);
+            context.counters.count(Fate::Failed);
+            return Ok(failure.next());
+        }
+    };
+    let shard = source.shard().0;
+    let ri = id::resource_id(&subscription);
+    tracing::warn!(shard, %subscription, ri, why, "notification given up: the subscription ends");
+    context.counters.count(Fate::GivenUp);
+    source.operate(Operation::EndSubscription { path: queue.clone(), final_status: None }).await?;
+    Ok(QueueAction::Again(Duration::ZERO))
+}
+
+fn batch_size(entries: &[OutboxEntry]) -> Option<usize> {
+    let Message::Event(event) = &entries.first()?.message else { return None };
+    usize::try_from(event.subscription.long(extra::BATCH_SIZE)?).ok()
+}
+
+/// Returns the time that a subscription wants between two notifications.
+fn pause(event: &Event) -> Duration {
+    Duration::from_millis(
+        event.subscription.long(extra::PAUSE).and_then(|ms| u64::try_from(ms).ok()).unwrap_or(0),
+    )
+}
+
+async fn send(context: &CourierContext, batch: &Batch<'_>, head: &OutboxEntry) -> Verdict {
+    let events = batch.events.iter().map(|&event| event.into()).collect();
+    let job = DeliveryJob {
+        what: Some(What::Events(v1::Events { events, is_batch: batch.is_aggregated })),
+        traceparent: head.trace.map(|trace| trace.to_string()).unwrap_or_default(),
+        needs: EdgeAbility::Onem2m.into(),
+        ..DeliveryJob::default()
+    };
+    attempt::hand_to_edge(context, job).await
+}
