@@ -14,10 +14,8 @@ use banyan_proto::{
     v1::{self, directory_command::Kind},
 };
 use banyan_raft::{Group, ProposeError};
-use std::{
-    collections::BTreeMap,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeMap, time::Duration};
+use tokio::time::Instant;
 
 /// Features that every member knows and the cluster does not use yet, with the time since when.
 pub(super) type PendingFeatures = BTreeMap<String, Instant>;

@@ -1,7 +1,7 @@
 //! The directory's state, and the map derived from it.
 
 use banyan_client::Map;
-use banyan_model::placement::Shard;
+use banyan_model::placement::{NodeId, Shard};
 use banyan_proto::{convert::ConversionError, v1};
 
 /// The directory at one epoch.
@@ -17,6 +17,11 @@ impl View {
     /// Returns everything whose replicas the directory places: all shards and the keys' group.
     pub fn placed(&self) -> impl Iterator<Item = &Shard> {
         self.map.shards.shards.iter().chain(&self.map.keys)
+    }
+
+    /// Returns the shards, and the keys' group, of which a node may have a replica.
+    pub(super) fn placed_on(&self, node: NodeId) -> impl Iterator<Item = &Shard> {
+        self.placed().filter(move |shard| shard.is_on(node) || shard.former.contains(&node))
     }
 
     /// Returns true while a shard is not yet at its assigned place or a member is being drained.

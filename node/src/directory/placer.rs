@@ -19,15 +19,19 @@ use banyan_proto::{
 };
 use banyan_raft::Group;
 use banyan_storage::GroupId;
-use futures_util::{StreamExt, stream};
+use futures_util::{StreamExt, stream::FuturesUnordered};
 use std::{
     collections::{BTreeMap, BTreeSet},
     convert::Infallible,
     error::Error,
+    pin::pin,
     sync::atomic::Ordering,
     time::Duration,
 };
-use tokio::time::Instant;
+use tokio::{
+    sync::Semaphore,
+    time::{Instant, timeout},
+};
 
 #[cfg(test)]
 mod tests;
@@ -38,6 +42,9 @@ const PERIOD: Duration = Duration::from_secs(1);
 const IDLE_PERIOD: Duration = Duration::from_secs(5);
 /// Maximum number of members asked at once.
 const ASKED_MAX: usize = 16;
+/// Time after which a member that has not answered no longer counts among them. If each kept its place until the time
+/// limit, a round would take a minute while a zone of 300 nodes is silent.
+const SLOW_AFTER: Duration = Duration::from_millis(50);
 /// Maximum number of shards placed by one entry, which keeps it below a MiB.
 const PLACED_MAX: usize = 2_048;
 /// Number of voters of the directory, if there are enough members.
@@ -107,14 +114,22 @@ impl Directory {
     async fn ask_members<N: Neighbours>(&self, view: &View, neighbours: &N, reports: &mut MemberReports) {
         let me = self.node();
         let others = view.map.members.iter().filter(|(node, _)| **node != me);
-        let questions: Vec<_> = others
+        let places = &Semaphore::new(ASKED_MAX);
+        let questions: FuturesUnordered<_> = others
             .map(|(node, member)| async move {
+                let place = places.acquire().await;
                 let asked_at = clock::now();
-                let answer = neighbours.replicas(&member.address).await;
+                let mut question = pin!(neighbours.replicas(&member.address));
+                let early = timeout(SLOW_AFTER, &mut question).await;
+                drop(place);
+                let answer = match early {
+                    Ok(answer) => answer,
+                    Err(_) => question.await,
+                };
                 (*node, answer.map(|reply| (reply, asked_at, clock::now())))
             })
             .collect();
-        let answers: Vec<_> = stream::iter(questions).buffer_unordered(ASKED_MAX).collect().await;
+        let answers: Vec<_> = questions.collect().await;
         let now = Instant::now();
         reports.last.retain(|node, _| view.map.members.contains_key(node));
         for node in view.map.members.keys() {

@@ -51,20 +51,21 @@ impl Directory {
         let mut transfers = LeadershipTransfers::default();
         loop {
             let view = views.borrow_and_update().clone();
-            if let Some(view) = view {
-                self.tend_all(&view, &mut transfers).await;
-            }
-            tokio::select! {
-                changed = views.changed() => changed.map_err(|_| DirectoryError::Stopped)?,
-                () = tokio::time::sleep(PERIOD) => {}
+            let used = view.as_ref().map_or(&[][..], |view| &view.state.features);
+            // Only a change of the directory costs a look at all shards of the cluster.
+            let local: Vec<&Shard> = view.iter().flat_map(|view| view.placed_on(self.node())).collect();
+            loop {
+                self.tend_all(&local, used, &mut transfers).await;
+                if let Ok(changed) = timeout(PERIOD, views.changed()).await {
+                    break changed.map_err(|_| DirectoryError::Stopped)?;
+                }
             }
         }
     }
 
-    async fn tend_all(&self, view: &View, transfers: &mut LeadershipTransfers) {
-        let used = &view.state.features;
+    async fn tend_all(&self, local: &[&Shard], used: &[v1::Feature], transfers: &mut LeadershipTransfers) {
         let led_shards: Vec<(&Shard, Group)> =
-            view.placed().filter_map(|shard| Some((shard, self.led(shard.id.0)?))).collect();
+            local.iter().filter_map(|shard| Some((*shard, self.led(shard.id.0)?))).collect();
         let now = Instant::now();
         let is_up = |node: NodeId| self.inner.groups.is_up(node);
         let wait = self.inner.config.placement.leader_return;
@@ -143,18 +144,19 @@ impl Directory {
         members: &BTreeSet<NodeId>,
     ) -> Result<bool, ChangeError> {
         let me = self.node();
-        let is_missing = |node: &&NodeId| !status.voters.contains(node) && !status.learners.contains(node);
-        let missing: Vec<NodeId> = members.iter().filter(is_missing).copied().collect();
+        let missing = missing_in(status, members.iter().copied());
         // The founding entry is still in the log, so a learner would receive the log from its beginning instead of a
         // snapshot.
         if !missing.is_empty() && status.purged_index.is_none() {
             return Ok(false);
         }
-        for node in &missing {
-            tracing::info!(group = group.id().0, node = node.0, "takes in a learner");
-            group.add_learner(*node).await?;
+        if !missing.is_empty() {
+            for node in &missing {
+                tracing::info!(group = group.id().0, node = node.0, "takes in a learner");
+            }
+            return group.add_learners(missing).await.map(|()| false);
         }
-        if !missing.is_empty() || voters.is_empty() {
+        if voters.is_empty() {
             return Ok(false);
         }
         if status.voters == *voters && status.settled {
@@ -210,9 +212,16 @@ impl Directory {
     /// Changes the membership of the directory's own group to match the list: all members, some of them as voters.
     pub(super) async fn tend_directory(&self, view: &View, voters: &BTreeSet<NodeId>) {
         let Some(group) = self.led(GROUP) else { return };
+        // New members are being admitted: the next round sees the result.
+        let Ok(_turn) = self.inner.changing_members.try_lock() else { return };
         let members: BTreeSet<NodeId> = view.map.members.keys().copied().collect();
         self.bring_in_time(&group, &group.status(), voters, &members).await;
     }
+}
+
+/// Returns those of these nodes that are neither voters nor learners of a group.
+pub(super) fn missing_in(status: &GroupStatus, nodes: impl Iterator<Item = NodeId>) -> BTreeSet<NodeId> {
+    nodes.filter(|node| !status.voters.contains(node) && !status.learners.contains(node)).collect()
 }
 
 /// Returns true if a member has all but the newest entries.

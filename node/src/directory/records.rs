@@ -28,9 +28,9 @@ pub(super) fn write(from: &DirectoryState, to: &DirectoryState, change: &Directo
         batch.put(key(GROUP), to.encode_to_vec().into(), false);
         return;
     }
-    let all = directory::change(&DirectoryState::default(), to);
-    let change = if has_records(from) { change } else { &all };
-    let DirectoryState { members, shards, gone_members, gone_shards, .. } = change;
+    // The first records are those of all members and shards.
+    let DirectoryState { members, shards, gone_members, gone_shards, .. } =
+        if has_records(from) { change } else { to };
     batch.put(key(GROUP), directory::frame(to).encode_to_vec().into(), false);
     for member in members {
         batch.put(item(MEMBERS, member.node), member.encode_to_vec().into(), false);

@@ -1,15 +1,12 @@
 //! Admission of members, and updates of their entries: a node reports a changed address, zone or release.
 
-use super::{Directory, DirectoryError, FoundingError, Neighbours, founding::propose};
+use super::{Directory, DirectoryError, FoundingError, Neighbours, founding::propose, reconcile::missing_in};
 use banyan_model::placement::NodeId;
 use banyan_proto::{release::Release, v1};
-use banyan_raft::Group;
+use banyan_raft::{ChangeError, Group};
 use futures_util::{StreamExt, stream::FuturesUnordered};
-use std::{
-    convert::Infallible,
-    time::{Duration, Instant},
-};
-use tokio::time::timeout;
+use std::{convert::Infallible, time::Duration};
+use tokio::time::{Instant, timeout};
 use v1::directory_command::Kind;
 
 const PAUSE: Duration = Duration::from_secs(1);
@@ -17,6 +14,9 @@ const PAUSE: Duration = Duration::from_secs(1);
 const LEADERLESS: Duration = Duration::from_secs(5);
 /// Time that a starting node may spend on asking whether it is still a member.
 const ASKED_FIRST_MAX: Duration = Duration::from_secs(1);
+/// Maximum number of silent peers that a running node asks at once whether it is still a member; the others are asked next
+/// time. Otherwise every node would ask every node of a zone that is gone.
+const ASKED_MAX: usize = 8;
 
 impl Directory {
     /// Returns the address of the leader, if it is another node.
@@ -54,16 +54,28 @@ impl Directory {
             let address = self.address_of_other(leadership.leader);
             return refuse("not the leader", address.unwrap_or_default());
         }
-        let status = group.status();
         let id = NodeId(node.node);
-        let member = status.voters.contains(&id) || status.learners.contains(&id);
         if let Err(error) = propose(group, Kind::UpsertMember(node)).await {
             return refuse(&error.to_string(), String::new());
         }
-        if !member && let Err(error) = group.add_learner(id).await {
+        if let Err(error) = self.add_learner(group, id).await {
             return refuse(&error.to_string(), String::new());
         }
         v1::JoinReply { accepted: true, cluster, ..Default::default() }
+    }
+
+    /// Makes a member a learner of group 0, together with all others that wait for it: each change of members is an entry
+    /// that names all of them, and goes to all of them.
+    async fn add_learner(&self, group: &Group, node: NodeId) -> Result<(), ChangeError> {
+        let is_missing = || !missing_in(&group.status(), [node].into_iter()).is_empty();
+        if !is_missing() {
+            return Ok(());
+        }
+        let _turn = self.inner.changing_members.lock().await;
+        let view = self.views().borrow().clone();
+        let members = view.iter().flat_map(|view| view.map.members.keys().copied());
+        let missing = missing_in(&group.status(), members.chain([node]));
+        if missing.contains(&node) { group.add_learners(missing).await } else { Ok(()) }
     }
 
     /// Asks the leader for a correction whenever the directory's entry for this node is outdated.
@@ -74,6 +86,8 @@ impl Directory {
     ) -> Result<Infallible, DirectoryError> {
         let mut views = self.views();
         let mut last_try = None;
+        // The peer that was asked last. Each node begins elsewhere.
+        let mut last_asked = self.node();
         loop {
             // A removed node keeps the last leader that it heard of. That leader may also have been given up, and nodes
             // that gave it up do not connect to it.
@@ -82,7 +96,9 @@ impl Directory {
             if group.leader().is_some_and(is_reachable) && silent.is_empty() {
                 last_try = None;
             } else if last_try.get_or_insert_with(Instant::now).elapsed() >= LEADERLESS {
-                self.check_membership(neighbours, silent).await?;
+                let asked = next_after(silent, last_asked);
+                last_asked = asked.last().copied().unwrap_or(last_asked);
+                self.check_membership(neighbours, &asked).await?;
                 last_try = Some(Instant::now());
             }
             let is_registered = views.borrow_and_update().as_ref().map(|view| self.is_known(&view.state));
@@ -98,19 +114,16 @@ impl Directory {
         }
     }
 
-    /// Returns the addresses of the peers without a connection.
-    fn silent_peers(&self) -> Vec<String> {
-        let peers = self.peers();
-        let peers = peers.borrow();
-        let silent = peers.iter().filter(|(node, _)| !self.inner.groups.is_up(**node));
-        silent.map(|(_, address)| address.clone()).collect()
+    /// Returns the peers without a connection, in order.
+    fn silent_peers(&self) -> Vec<NodeId> {
+        self.inner.peers.borrow().keys().copied().filter(|node| !self.inner.groups.is_up(*node)).collect()
     }
 
     /// Asks the reachable nodes whether this node is still a member, before it takes part in any group. Together with
     /// other given-up nodes it could otherwise form a majority and acknowledge writes that the rest of the cluster
     /// never sees.
     pub(super) async fn ask_first<N: Neighbours>(&self, neighbours: &N) -> Result<(), DirectoryError> {
-        match timeout(ASKED_FIRST_MAX, self.check_membership(neighbours, self.silent_peers())).await {
+        match timeout(ASKED_FIRST_MAX, self.check_membership(neighbours, &self.silent_peers())).await {
             Ok(checked) => checked,
             // A machine that is off does not answer, and must not keep the others from starting.
             Err(_) => Ok(()),
@@ -122,8 +135,10 @@ impl Directory {
     async fn check_membership<N: Neighbours>(
         &self,
         neighbours: &N,
-        addresses: Vec<String>,
+        nodes: &[NodeId],
     ) -> Result<(), DirectoryError> {
+        let addresses: Vec<String> =
+            nodes.iter().filter_map(|node| self.inner.peers.borrow().get(node).cloned()).collect();
         let mut answers: FuturesUnordered<_> = addresses
             .into_iter()
             .map(|address| async move { (neighbours.join(&address, self.info()).await, address) })
@@ -177,5 +192,30 @@ impl Directory {
             tracing::warn!(why = reply.why, "not registered yet");
         }
         Ok(())
+    }
+}
+
+/// Returns the next peers to ask: those after `last`, then the first ones again.
+fn next_after(mut silent: Vec<NodeId>, last: NodeId) -> Vec<NodeId> {
+    let next = silent.partition_point(|node| *node <= last);
+    silent.rotate_left(next);
+    silent.truncate(ASKED_MAX);
+    silent
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn silent_peers_are_asked_by_turns() {
+        let asked = |count: u64, last: u64| {
+            let asked = next_after((1..=count).map(NodeId).collect(), NodeId(last));
+            asked.into_iter().map(|node| node.0).collect::<Vec<_>>()
+        };
+        assert_eq!(asked(3, 2), [3, 1, 2], "a small cluster is asked at once");
+        assert_eq!(asked(12, 0), [1, 2, 3, 4, 5, 6, 7, 8]);
+        assert_eq!(asked(12, 8), [9, 10, 11, 12, 1, 2, 3, 4]);
+        assert_eq!(asked(12, 99), asked(12, 0));
     }
 }

@@ -52,8 +52,12 @@ impl Directory {
             if let Some(view) = view {
                 let me = self.node();
                 let mut new = Vec::new();
-                let predecessors = Predecessors::of(&view);
-                for shard in view.placed().filter(|shard| shard.is_on(me) && !started.contains(&shard.id)) {
+                let waiting: Vec<&Shard> =
+                    view.placed().filter(|shard| shard.is_on(me) && !started.contains(&shard.id)).collect();
+                // Most changes of a large cluster bring this node nothing.
+                let predecessors =
+                    if waiting.is_empty() { Predecessors::default() } else { Predecessors::of(&view) };
+                for shard in waiting {
                     if self.meets_leftovers(shard, &view)? {
                         // The end of their removal is a change of the map.
                     } else if self.is_after_another(shard, &predecessors, &started) {
@@ -283,6 +287,7 @@ impl Directory {
 }
 
 /// The shards that had the slots of others before a split.
+#[derive(Default)]
 struct Predecessors<'a> {
     history: SplitHistory,
     shards: BTreeMap<ShardId, &'a Shard>,

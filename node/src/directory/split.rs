@@ -15,7 +15,7 @@
 //! the new shard has had a leader; a replica that received a snapshot instead of copying has no vote for the new shard's
 //! first leader.
 
-use super::{Directory, DirectoryError, Placement, Shards, View, merge::is_merging};
+use super::{Directory, DirectoryError, KEYS_GROUP, Placement, Shards, View, merge::is_merging};
 use banyan_model::{
     path::Slot,
     placement::{NodeId, PlannedSplit, Shard, ShardId, SplitHistory, SplitProgress, SplitStep},
@@ -29,7 +29,7 @@ use std::{
     error::Error,
     time::{Duration, Instant},
 };
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 /// Interval of checks without a wake-up.
 const PERIOD: Duration = Duration::from_millis(500);
@@ -171,26 +171,33 @@ impl Directory {
         loop {
             let view = views.borrow_and_update().clone();
             let all = view.as_ref().map_or(&[][..], |view| &view.map.shards.shards);
+            // Only a change of the directory costs a look at all shards of the cluster.
             let history = SplitHistory::of(all);
-            for shard in all {
-                if let Some(writes) = shards.writes(shard.id) {
-                    self.inner.splits.lock().writes.insert(shard.id, writes);
+            let local =
+                view.iter().flat_map(|view| view.placed_on(self.node()).map(move |shard| (view, shard.id)));
+            let local: Vec<_> = local.filter(|(_, id)| id.0 != KEYS_GROUP).collect();
+            loop {
+                for (view, id) in &local {
+                    self.check_shard(shards, view, *id, history.is_splitting(*id)).await;
                 }
-                let (Some(group), Some(view)) = (self.led(shard.id.0), &view) else { continue };
-                if let Err(error) = self.reopen(shards, view, shard.id).await {
-                    let error = &*error as &dyn Error;
-                    tracing::debug!(shard = shard.id.0, error, "a shard is opened later");
-                }
-                if let Err(error) = self.split(shards, shard.id, &group, history.is_splitting(shard.id)).await
-                {
-                    let error = &*error as &dyn Error;
-                    tracing::debug!(shard = shard.id.0, error, "a split goes on later");
+                if let Ok(changed) = timeout(PERIOD, views.changed()).await {
+                    break changed.map_err(|_| DirectoryError::Stopped)?;
                 }
             }
-            tokio::select! {
-                changed = views.changed() => changed.map_err(|_| DirectoryError::Stopped)?,
-                () = sleep(PERIOD) => {}
-            }
+        }
+    }
+
+    /// Records the writes of a shard on this node. If this node leads it, it is opened again or split where that is due.
+    async fn check_shard<S: Shards>(&self, shards: &S, view: &View, id: ShardId, is_listed: bool) {
+        if let Some(writes) = shards.writes(id) {
+            self.inner.splits.lock().writes.insert(id, writes);
+        }
+        let Some(group) = self.led(id.0) else { return };
+        if let Err(error) = self.reopen(shards, view, id).await {
+            tracing::debug!(shard = id.0, error = &*error as &dyn Error, "a shard is opened later");
+        }
+        if let Err(error) = self.split(shards, id, &group, is_listed).await {
+            tracing::debug!(shard = id.0, error = &*error as &dyn Error, "a split goes on later");
         }
     }
 

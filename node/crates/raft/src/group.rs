@@ -129,6 +129,19 @@ impl Group {
         })
     }
 
+    /// Adds these nodes as learners, by one entry. Returns when it is committed.
+    ///
+    /// # Errors
+    /// [`ChangeError`].
+    pub fn add_learners(&self, nodes: BTreeSet<NodeId>) -> BoxFuture<'_, Result<(), ChangeError>> {
+        Box::pin(async move {
+            self.wake().await;
+            self.check_membership()?;
+            let members = ChangeMembers::AddNodes(nodes.into_iter().map(|node| (node, ())).collect());
+            change(self.inner.raft.change_membership(members, true).await.map(|_| ()))
+        })
+    }
+
     /// Sets the voters. Each must already be a learner or a voter; a voter that is not in the set is removed.
     ///
     /// # Errors

@@ -32,6 +32,10 @@ const CHUNK_BYTES: usize = 256 << 10;
 const CHUNK_LIMIT: Duration = Duration::from_secs(10);
 /// Shortest time limit for the installation after the last chunk.
 const INSTALL_LIMIT_MIN: Duration = Duration::from_secs(300);
+/// Number of learners above which they queue for their copies. Otherwise they try again after a pause, all at the same
+/// moment, and only a few succeed each time. Only the directory has so many, and its log keeps the few entries that are
+/// written meanwhile.
+const QUEUED_ABOVE: usize = 8;
 
 /// The state that a copy can be made from.
 #[derive(Clone)]
@@ -184,9 +188,15 @@ pub(crate) async fn send(
     let Content::Live(source) = snapshot.snapshot else {
         return Err(TransferError::Broken("a received snapshot is not sent on".to_owned()));
     };
-    // Do not wait here: the copy would then include more than `snapshot` names, and the difference would count as
-    // missing afterwards.
-    let _permit = shared.snapshot_permits.try_acquire().map_err(|_| TransferError::Later)?;
+    let permits = &shared.snapshot_permits;
+    let permit = if snapshot.meta.last_membership.membership().learner_ids().count() > QUEUED_ABOVE {
+        permits.acquire().await.ok()
+    } else {
+        // Do not wait here: the copy would then include more than `snapshot` names, and the difference would count as
+        // missing afterwards.
+        permits.try_acquire().ok()
+    };
+    let _permit = permit.ok_or(TransferError::Later)?;
     let on_its_way = shared.sent.begin();
     let copy = outbound(shared, source, &snapshot.meta).await?;
 
