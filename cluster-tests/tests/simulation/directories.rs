@@ -3,7 +3,7 @@
 //!
 //! `BANYAN_DIRECTORIES` sets the number of nodes (12), `BANYAN_DIRECTORY_SHARDS` that of shards (twice as many).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -11,12 +11,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use banyan::directory::{
-    Config, Directory, FoundingSettings, NeighbourError, Neighbours, Placement, Shards, View,
+    Config, Directory, FoundingSettings, GROUP, NeighbourError, Neighbours, Placement, Shards, View,
 };
 use banyan_model::placement::{NodeId, Shard, ShardId, SplitProgress, SplitStep};
 use banyan_proto::v1;
 use banyan_raft::simulation::SimulatedNode;
-use banyan_raft::{FrameSink, FrameStream, Group, Groups, Links, Replica, Stop};
+use banyan_raft::{FrameSink, FrameStream, Group, Groups, Link, Links, Replica, Stop};
 use banyan_storage::simulation::SimulatedDisk;
 use banyan_storage::{Batch, GroupId, KeyRange, Store};
 use bytes::Bytes;
@@ -25,17 +25,21 @@ use futures_util::StreamExt;
 use parking_lot::Mutex;
 use prost::Message;
 use tokio::sync::watch;
+use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep};
 
 use crate::world::ms;
 
 const FOUNDERS: usize = 3;
 const ZONES: usize = 3;
+const REPLICAS: usize = 3;
 /// Time for a node to answer another one.
 const DELAY: Duration = ms(1);
+/// Time after which a question to a node that is off fails, as with gRPC.
+const SILENCE: Duration = Duration::from_secs(3);
 /// Time that each stage may take.
-const PATIENCE: Duration = Duration::from_secs(1_200);
-const GONE_AFTER: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_secs(300);
+const GONE_AFTER: Duration = Duration::from_secs(20);
 
 /// Messages between nodes.
 #[derive(Default)]
@@ -45,10 +49,10 @@ struct Counters {
     questions: AtomicU64,
 }
 
-/// The network: directories by address.
+/// The network: directories by address. `None`: the node is off.
 #[derive(Clone, Default)]
 struct Net {
-    directories: Arc<Mutex<BTreeMap<String, Directory>>>,
+    directories: Arc<Mutex<BTreeMap<String, Option<Directory>>>>,
     counters: Arc<Counters>,
 }
 
@@ -56,8 +60,12 @@ impl Net {
     async fn at(&self, address: &str) -> Result<Directory, NeighbourError> {
         self.counters.questions.fetch_add(1, Ordering::Relaxed);
         sleep(DELAY).await;
+        let directory = self.directories.lock().get(address).cloned();
+        if matches!(directory, Some(None)) {
+            sleep(SILENCE).await;
+        }
         let nobody = || NeighbourError { address: address.to_owned(), why: "nobody there".to_owned() };
-        self.directories.lock().get(address).cloned().ok_or_else(nobody)
+        directory.flatten().ok_or_else(nobody)
     }
 }
 
@@ -164,6 +172,8 @@ struct Node {
     id: NodeId,
     member: SimulatedNode,
     links: Arc<Links>,
+    link_tasks: Mutex<Vec<AbortHandle>>,
+    groups: Arc<Groups>,
     directory: Directory,
     _store: Store,
 }
@@ -171,6 +181,10 @@ struct Node {
 impl Node {
     fn view(&self) -> Option<Arc<View>> {
         self.directory.views().borrow().clone()
+    }
+
+    fn leads(&self, group: u64) -> bool {
+        self.groups.get(GroupId(group)).is_some_and(|group| group.leadership().borrow().ready)
     }
 
     fn epoch(&self) -> u64 {
@@ -184,27 +198,44 @@ struct Cluster {
     disks: Vec<SimulatedDisk>,
     /// `None`: it is dead.
     nodes: Vec<Option<Arc<Node>>>,
+    /// Number of nodes once all have joined.
+    count: usize,
     shards: u64,
     /// Begin of the stage, and the directory at that time.
     stage: Instant,
     epoch: u64,
+    /// Begin of the test by the machine's clock.
+    begin: std::time::Instant,
+}
+
+/// The numbers in the formulas.
+struct Size {
+    nodes: u64,
+    /// Of all shards together.
+    replicas: u64,
 }
 
 impl Cluster {
-    fn new(shards: u64) -> Cluster {
+    fn new(count: usize, shards: u64) -> Cluster {
         Cluster {
             net: Net::default(),
             folder: tempfile::tempdir().expect("a folder"),
             disks: Vec::new(),
             nodes: Vec::new(),
+            count,
             shards,
             stage: Instant::now(),
             epoch: 0,
+            begin: std::time::Instant::now(),
         }
     }
 
     fn alive(&self) -> impl Iterator<Item = &Arc<Node>> {
         self.nodes.iter().flatten()
+    }
+
+    fn size(&self) -> Size {
+        Size { nodes: self.count as u64, replicas: REPLICAS as u64 * self.shards }
     }
 
     /// Starts a node, new or with what its disk keeps, and links it to all others.
@@ -214,44 +245,81 @@ impl Cluster {
             self.nodes.push(None);
         }
         let node = start(at, self.shards, &self.net, self.folder.path(), &self.disks[at]).await;
-        self.alive().for_each(|other| link(&self.net.counters, other, &node));
+        for other in self.alive() {
+            let link = link(&self.net.counters, other, &node);
+            other.link_tasks.lock().push(link.clone());
+            node.link_tasks.lock().push(link);
+        }
         self.nodes[at] = Some(node);
     }
 
+    /// Switches a node off: its links end, and questions to it get no answer.
     fn kill(&mut self, at: usize) {
         if let Some(node) = self.nodes[at].take() {
-            self.net.directories.lock().remove(&address(at));
+            self.net.directories.lock().insert(address(at), None);
             node.member.kill();
+            node.link_tasks.lock().drain(..).for_each(|link| link.abort());
             self.disks[at] = self.disks[at].cut();
         }
     }
 
-    /// Waits until every shard has its replicas, evenly spread over the living nodes, and all know it.
-    async fn settle(&self) {
+    async fn wait_until(&self, condition: impl Fn(&Cluster) -> bool) {
         let begin = Instant::now();
-        while !self.is_settled() {
+        while !condition(self) {
             assert!(begin.elapsed() < PATIENCE, "{}", self.load());
-            sleep(ms(200)).await;
+            sleep(ms(100)).await;
         }
+    }
+
+    fn have_all_joined(&self) -> bool {
+        self.alive().all(|node| node.view().is_some_and(|view| view.map.members.len() == self.count))
+    }
+
+    /// Returns true if the directory, the keys' group and every shard have a leader.
+    fn is_led(&self) -> bool {
+        let Some(view) = self.alive().next().and_then(|node| node.view()) else { return false };
+        let is_led = |shard: &Shard| {
+            let mut nodes = shard.replicas.iter().filter_map(|node| self.node(*node));
+            nodes.any(|node| node.leads(shard.id.0))
+        };
+        self.alive().any(|node| node.leads(GROUP)) && view.placed().all(is_led)
+    }
+
+    fn node(&self, id: NodeId) -> Option<&Node> {
+        self.nodes[position(id)].as_deref()
+    }
+
+    /// Waits until every shard has a leader and its replicas, evenly spread over the living nodes and their zones, and
+    /// all know it.
+    async fn settle(&self) {
+        self.wait_until(Cluster::is_settled).await;
     }
 
     fn is_settled(&self) -> bool {
         let Some(view) = self.alive().next().and_then(|node| node.view()) else { return false };
+        // Nodes that are gone do not delete what they had.
+        if view.placed().any(|shard| shard.moving || !shard.leaving.is_empty()) {
+            return false;
+        }
         let load = replicas(&view);
-        let living = || self.nodes.iter().enumerate().filter_map(|(at, node)| Some((at, node.as_ref()?.id)));
-        let of_zone = |zone: usize| {
-            let nodes = living().filter(move |(at, _)| at % ZONES == zone);
-            nodes.map(|(_, node)| load.get(&node).copied().unwrap_or(0)).collect::<Vec<_>>()
+        let of_zone = |of: usize| {
+            let nodes = self.alive().filter(move |node| zone(node.id) == of);
+            nodes.map(|node| load.get(&node.id).copied().unwrap_or(0)).collect::<Vec<_>>()
         };
         // A zone with fewer nodes has more replicas on each.
         let is_even = (0..ZONES)
             .map(of_zone)
             .all(|of_zone| of_zone.iter().max().unwrap_or(&0) - of_zone.iter().min().unwrap_or(&0) <= 1);
-        let epoch = view.state.epoch;
-        let is_whole = load.keys().all(|node| living().any(|(_, living)| living == *node));
-        // Nodes that are gone do not delete what they had.
-        let is_moving = view.placed().any(|shard| shard.moving || !shard.leaving.is_empty());
-        is_even && is_whole && !is_moving && self.alive().all(|node| node.epoch() == epoch)
+        let zones: BTreeSet<usize> = self.alive().map(|node| zone(node.id)).collect();
+        let is_whole = |shard: &Shard| {
+            let living = || shard.replicas.iter().filter(|node| self.node(**node).is_some());
+            living().count() == REPLICAS.min(self.alive().take(REPLICAS).count())
+                && living().map(|node| zone(*node)).collect::<BTreeSet<_>>() == zones
+        };
+        is_even
+            && view.placed().all(is_whole)
+            && self.is_led()
+            && self.alive().all(|node| node.epoch() == view.state.epoch)
     }
 
     fn load(&self) -> String {
@@ -267,6 +335,14 @@ fn replicas(view: &View) -> BTreeMap<NodeId, usize> {
         *load.entry(*node).or_default() += 1;
     }
     load
+}
+
+fn position(node: NodeId) -> usize {
+    usize::try_from(node.0 - 1).expect("not so many")
+}
+
+fn zone(node: NodeId) -> usize {
+    position(node) % ZONES
 }
 
 fn address(at: usize) -> String {
@@ -298,7 +374,7 @@ async fn start(at: usize, shards: u64, net: &Net, folder: &Path, disk: &Simulate
     let (founders, join) = if at < FOUNDERS { (founders, Vec::new()) } else { (Vec::new(), founders) };
     let config = Config {
         address: address(at),
-        zone: format!("zone-{}", at % ZONES),
+        zone: format!("zone-{}", zone(id)),
         founders,
         join,
         restore: None,
@@ -313,36 +389,64 @@ async fn start(at: usize, shards: u64, net: &Net, folder: &Path, disk: &Simulate
         (links, groups, directory.expect("what a disk keeps can be opened"))
     };
     let (links, groups, directory) = member.scope(opening).await;
-    net.directories.lock().insert(address(at), directory.clone());
+    net.directories.lock().insert(address(at), Some(directory.clone()));
     let running = (directory.clone(), net.clone());
-    let shards = EmptyShards { groups, parted: watch::Sender::default() };
+    let shards = EmptyShards { groups: Arc::clone(&groups), parted: watch::Sender::default() };
     tokio::spawn(member.scope(async move {
         let (directory, net) = running;
         let Err(error) = directory.run(net, shards).await;
         panic!("node {at} ends: {error}");
     }));
-    Arc::new(Node { id, member, links, directory, _store: store })
+    Arc::new(Node { id, member, links, link_tasks: Mutex::default(), groups, directory, _store: store })
 }
 
-fn link(counters: &Arc<Counters>, one: &Arc<Node>, other: &Arc<Node>) {
-    let at_one = one.member.enter(|| one.links.attach(other.id));
-    let at_other = other.member.enter(|| other.links.attach(one.id));
-    pump(Arc::clone(counters), one, at_one.outgoing, other, at_other.incoming);
-    pump(Arc::clone(counters), other, at_other.outgoing, one, at_one.incoming);
+/// One end of a link. Its node sees the link end when it is dropped.
+struct LinkEnd {
+    member: SimulatedNode,
+    link: Option<Link>,
 }
 
-fn pump(counters: Arc<Counters>, from: &Node, mut outgoing: FrameStream, to: &Node, incoming: FrameSink) {
-    let to = to.member.clone();
-    tokio::spawn(from.member.scope(async move {
-        while let Some(frame) = outgoing.next().await {
-            counters.frames.fetch_add(1, Ordering::Relaxed);
-            counters.octets.fetch_add(frame.encoded_len() as u64, Ordering::Relaxed);
+impl Drop for LinkEnd {
+    fn drop(&mut self) {
+        self.member.enter(|| self.link = None);
+    }
+}
+
+/// Links two nodes, until the task is aborted.
+fn link(counters: &Arc<Counters>, one: &Node, other: &Node) -> AbortHandle {
+    let end = |node: &Node, peer: &Node| LinkEnd {
+        member: node.member.clone(),
+        link: Some(node.member.enter(|| node.links.attach(peer.id))),
+    };
+    let mut ends = [end(one, other), end(other, one)];
+    let counters = Arc::clone(counters);
+    let pumps = async move {
+        let [LinkEnd { member: one, link: Some(at_one) }, LinkEnd { member: other, link: Some(at_other) }] =
+            &mut ends
+        else {
+            return;
+        };
+        tokio::join!(
+            pump(&counters, &mut at_one.outgoing, other, &at_other.incoming),
+            pump(&counters, &mut at_other.outgoing, one, &at_one.incoming),
+        );
+    };
+    tokio::spawn(pumps).abort_handle()
+}
+
+async fn pump(counters: &Counters, outgoing: &mut FrameStream, to: &SimulatedNode, incoming: &FrameSink) {
+    while let Some(frame) = outgoing.next().await {
+        counters.frames.fetch_add(1, Ordering::Relaxed);
+        counters.octets.fetch_add(frame.encoded_len() as u64, Ordering::Relaxed);
+        // Boxed, because most links are silent, and 1,000 nodes have half a million.
+        let deliver = async {
             sleep(DELAY).await;
-            if to.is_gone() || !to.enter(|| incoming.received(frame)) {
-                return;
-            }
+            to.enter(|| incoming.received(frame))
+        };
+        if !Box::pin(deliver).await {
+            return;
         }
-    }));
+    }
 }
 
 /// What was said in a stage of the test.
@@ -370,7 +474,7 @@ impl Cluster {
             octets: octets.swap(0, Ordering::Relaxed),
             questions: questions.swap(0, Ordering::Relaxed),
         };
-        println!("{name}: {talk:?}");
+        println!("{:>4} s  {name}: {talk:?}", self.begin.elapsed().as_secs());
         self.stage = Instant::now();
         self.epoch = epoch;
         talk
@@ -381,58 +485,107 @@ impl Cluster {
 fn a_cluster_grows_rests_loses_a_zone_and_starts_again() {
     let nodes = value_of("BANYAN_DIRECTORIES", 12);
     let shards = value_of("BANYAN_DIRECTORY_SHARDS", 2 * nodes);
-    let count = usize::try_from(nodes).expect("not so many");
-    let replicas = 3 * shards;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
-    runtime.expect("a runtime").block_on(async {
-        let mut cluster = Cluster::new(shards);
-        for at in 0..FOUNDERS {
-            cluster.start(at).await;
-        }
-        cluster.settle().await;
-        cluster.talk("founded");
-
-        for at in FOUNDERS..count {
-            cluster.start(at).await;
-        }
-        while cluster.alive().any(|node| node.view().is_none_or(|view| view.map.members.len() < count)) {
-            sleep(ms(100)).await;
-        }
-        let joined = cluster.talk("joined");
-        assert!(joined.changes <= nodes, "each node changes the directory once: {joined:?}");
-
-        cluster.settle().await;
-        let grown = cluster.talk("grown");
-        // Each node hears of each replica that has moved.
-        assert!(grown.octets <= 500 * nodes * replicas, "{grown:?}");
-        // The founders have all replicas at first, and each sends a few at a time.
-        let sent = replicas / (FOUNDERS * Placement::default().moves_per_node_max) as u64;
-        assert!(grown.time <= Duration::from_secs(5 + replicas / nodes * 2 + sent), "{grown:?}");
-        sleep(Duration::from_secs(30)).await;
-        cluster.talk("calmed down");
-
-        let seconds = 60;
-        sleep(Duration::from_secs(seconds)).await;
-        let rest = cluster.talk("rested");
-        assert_eq!(rest.changes, 0);
-        // The directory's leader asks each node every five seconds, and sends it five heartbeats a second.
-        assert!(rest.questions <= seconds * nodes / 5, "{rest:?}");
-        // All others only look whether the nodes are there with which they share shards.
-        let peers = (nodes - 1).min(2 * replicas / nodes + 2);
-        assert!(rest.frames <= seconds * (10 * nodes + 3 * nodes * peers), "{rest:?}");
-
-        (0..count).filter(|at| at % ZONES == 1).for_each(|at| cluster.kill(at));
-        sleep(GONE_AFTER).await;
-        cluster.settle().await;
-        let rebuilt = cluster.talk("a zone is gone");
-        assert!(rebuilt.time <= GONE_AFTER + Duration::from_secs(5 + replicas / nodes * 2), "{rebuilt:?}");
-
-        (0..count).for_each(|at| cluster.kill(at));
-        for at in 0..count {
-            cluster.start(at).await;
-        }
-        cluster.settle().await;
-        let started = cluster.talk("started again");
-        assert!(started.time <= Duration::from_secs(5 + replicas / nodes * 2), "{started:?}");
+    let mut cluster = Cluster::new(usize::try_from(nodes).expect("not so many"), shards);
+    run(async {
+        cluster.stage = Instant::now();
+        grow(&mut cluster).await;
+        rest(&mut cluster).await;
+        lose_zone(&mut cluster).await;
+        (0..cluster.count).for_each(|at| cluster.kill(at));
     });
+    run(async {
+        cluster.stage = Instant::now();
+        start_again(&mut cluster).await;
+    });
+}
+
+/// Runs with a simulated clock. The tasks of all nodes end with it, and give their memory back.
+fn run(work: impl Future<Output = ()>) {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
+    runtime.expect("a runtime").block_on(work);
+}
+
+async fn grow(cluster: &mut Cluster) {
+    let Size { nodes, replicas } = cluster.size();
+    for at in 0..FOUNDERS {
+        cluster.start(at).await;
+    }
+    cluster.settle().await;
+    // By then the directory's log has lost its beginning, so that new nodes need copies.
+    sleep(Duration::from_secs(5)).await;
+    cluster.talk("founded");
+
+    for at in FOUNDERS..cluster.count {
+        cluster.start(at).await;
+    }
+    cluster.wait_until(Cluster::have_all_joined).await;
+    let joined = cluster.talk("joined");
+    // Shards begin to move meanwhile, by one change a second.
+    assert!(joined.changes <= nodes + joined.time.as_secs(), "one change for each node: {joined:?}");
+    assert!(joined.time <= Duration::from_secs(3 + nodes / 100), "{joined:?}");
+    // Each node gets the list of all nodes.
+    assert!(joined.octets <= 500 * nodes * (nodes + replicas), "{joined:?}");
+
+    cluster.settle().await;
+    let grown = cluster.talk("grown");
+    // Each node hears of each replica that has moved.
+    assert!(grown.octets <= 500 * nodes * replicas, "{grown:?}");
+    // The founders have all replicas at first, and each sends a few at a time.
+    let sent = replicas / (FOUNDERS * Placement::default().moves_per_node_max) as u64;
+    assert!(grown.time <= Duration::from_secs(5 + replicas / nodes * 2 + sent), "{grown:?}");
+    sleep(Duration::from_secs(30)).await;
+    cluster.talk("calmed down");
+}
+
+async fn rest(cluster: &mut Cluster) {
+    let Size { nodes, replicas } = cluster.size();
+    let seconds = 60;
+    sleep(Duration::from_secs(seconds)).await;
+    let rest = cluster.talk("rested");
+    assert_eq!(rest.changes, 0);
+    // The directory's leader asks each node every five seconds, and sends it five heartbeats a second.
+    assert!(rest.questions <= seconds * nodes / 5, "{rest:?}");
+    // All others only look whether the nodes are there with which they share shards.
+    let peers = (nodes - 1).min(2 * replicas / nodes + 2);
+    assert!(rest.frames <= seconds * (10 * nodes + 3 * nodes * peers), "{rest:?}");
+}
+
+async fn lose_zone(cluster: &mut Cluster) {
+    let Size { nodes, replicas } = cluster.size();
+    let leader = cluster.alive().find(|node| node.leads(GROUP)).expect("the directory has a leader");
+    let lost = zone(leader.id);
+    (0..cluster.count).filter(|at| at % ZONES == lost).for_each(|at| cluster.kill(at));
+    cluster.wait_until(Cluster::is_led).await;
+    let elected = cluster.talk("a zone is gone");
+    assert!(elected.time <= Duration::from_secs(3), "{elected:?}");
+
+    sleep(GONE_AFTER).await;
+    let waited = cluster.talk("waited for it");
+    // The directory's leader asks all nodes, and every other node eight silent ones. Both wait for those that are off.
+    let asked = nodes + 8 * cluster.alive().count() as u64;
+    assert!(waited.questions <= asked * GONE_AFTER.as_secs() / (1 + SILENCE.as_secs()), "{waited:?}");
+
+    cluster.settle().await;
+    let rebuilt = cluster.talk("rebuilt");
+    assert!(rebuilt.time <= (Duration::from_secs(1) + SILENCE) * rounds(nodes, replicas), "{rebuilt:?}");
+}
+
+async fn start_again(cluster: &mut Cluster) {
+    let Size { nodes, replicas } = cluster.size();
+    for at in 0..cluster.count {
+        cluster.start(at).await;
+    }
+    cluster.wait_until(Cluster::is_led).await;
+    let started = cluster.talk("started again");
+    assert!(started.time <= Duration::from_secs(5), "{started:?}");
+
+    cluster.settle().await;
+    let returned = cluster.talk("the zone has its share again");
+    assert!(returned.time <= Duration::from_secs(1) * rounds(nodes, replicas), "{returned:?}");
+}
+
+/// Returns the rounds of the directory's leader in which a zone's replicas may move. They depend on the replicas of a node,
+/// not on the size of the cluster.
+fn rounds(nodes: u64, replicas: u64) -> u32 {
+    u32::try_from(5 + replicas / nodes * 2).expect("not so many")
 }
