@@ -17,6 +17,7 @@ pub mod handshakes;
 pub mod idle;
 pub mod idle_server;
 pub mod members;
+pub mod nodes;
 pub mod observe;
 pub mod overload;
 pub mod pace;

@@ -19,6 +19,8 @@
 //! - `attack`: honest clients before and during attacks on the edge (`attack`);
 //! - `failover`: the time without successful writes after the leader was killed, beside etcd (`failover`);
 //! - `members`: the effect on clients while nodes join, leave and restart (`members`);
+//! - `nodes`: the growth to many nodes, their cost without requests, a kill and a restart (`nodes`);
+//! - `applications`: start, discovery, backup and restore with many applications (`discovery::applications`);
 //! - `tracing`: the cost of traces (`tracing`).
 //!
 //! Everything that it starts ends with it.
@@ -40,6 +42,7 @@ use crate::load::discovery;
 use crate::load::failover;
 use crate::load::idle;
 use crate::load::members;
+use crate::load::nodes;
 use crate::load::observe::ObservedProcesses;
 use crate::load::overload;
 use crate::load::rates;
@@ -75,6 +78,10 @@ pub enum Table {
     Tracing,
     /// A cluster that grows from three nodes to five, shrinks again, and is restarted node by node; only on request.
     Members,
+    /// A cluster that grows from three nodes to `--nodes`, rests, loses one and starts again; only on request.
+    Nodes,
+    /// Start, discovery, backup and restore of a node with `--applications` applications; only on request.
+    Applications,
 }
 
 /// Options of `load compare`.
@@ -107,6 +114,12 @@ pub struct Options {
     /// Numbers of resources for `discovery`, one after the other; the searched ones are among the first.
     #[arg(long, value_delimiter = ',', default_value = "20000,200000")]
     resources: Vec<u64>,
+    /// Number of nodes for `nodes`.
+    #[arg(long, default_value_t = 24)]
+    nodes: usize,
+    /// Numbers of applications for `applications`, one after the other.
+    #[arg(long, value_delimiter = ',', default_value = "100000,1000000")]
+    applications: Vec<u64>,
     /// Requests per second of each kind of honest clients in `attack`; should be well below the machine's capacity.
     #[arg(long, default_value_t = 200.0)]
     honest_rate: f64,
@@ -202,6 +215,12 @@ pub async fn run(options: Options) -> Result<(), String> {
     }
     if options.wants(Table::Members) {
         members::run(&folder, options.duration(), options.shards).await?;
+    }
+    if options.wants(Table::Nodes) {
+        nodes::run(&folder, options.duration(), options.nodes, options.shards).await?;
+    }
+    if options.wants(Table::Applications) {
+        discovery::applications::run(&folder, &options.applications, options.shards).await?;
     }
     if !options.tables.is_empty() && options.tables.iter().all(Table::is_of_its_own) {
         return Ok(());

@@ -6,6 +6,7 @@
 //! resources that the searches find are created in the first step. All resources also have searchStrings that are not
 //! searched for.
 
+pub mod applications;
 mod listing;
 
 use std::cell::Cell;
