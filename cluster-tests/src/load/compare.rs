@@ -118,7 +118,7 @@ pub struct Options {
     #[arg(long, default_value_t = 24)]
     nodes: usize,
     /// Numbers of applications for `applications`, one after the other.
-    #[arg(long, value_delimiter = ',', default_value = "100000,1000000")]
+    #[arg(long, value_delimiter = ',', default_value = "50000,500000")]
     applications: Vec<u64>,
     /// Requests per second of each kind of honest clients in `attack`; should be well below the machine's capacity.
     #[arg(long, default_value_t = 200.0)]
