@@ -1,4 +1,4 @@
-//! Names of oneM2M below CSEBase: which resource has one, and the claim that comes before a create (docs/decisions/0081).
+//! Names of oneM2M below CSEBase: which resource has one, and the claim that comes before a create (docs/decisions/0080).
 //!
 //! Invariant: no name is claimed for ever. The deletion of its holder frees it through the outbox, a refused create frees it at
 //! once, and if a leader dies in between, the next create of that name frees it after `claim::LAPSE_MS`.

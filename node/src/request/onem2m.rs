@@ -1,5 +1,5 @@
 //! Requests of oneM2M: their names become a path, and from then on most go the way of any other request
-//! (docs/decisions/0081).
+//! (docs/decisions/0080).
 
 use super::{Desk, Kind, RoutedRequest, busy, response_of};
 use banyan_model::{

@@ -1,4 +1,4 @@
-//! What only oneM2M has: the part of a request, filters, and events.
+//! Messages that only oneM2M has: the part of a request, filters, and events.
 
 use super::{ConversionError, required};
 use crate::v1;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cluster_tests::cluster::Config;
+use cluster_tests::cluster::{Cluster, Config};
 use cluster_tests::onem2m::Application;
 use serde_json::json;
 
@@ -52,6 +52,47 @@ fn an_origin_counts_only_with_its_proof() {
             let response = client(origin, token).retrieve("cse-in/a").await.expect("an answer");
             assert_eq!(response.code, code, "{origin}: {}", response.text);
             assert!(!response.text.contains("--open"), "{}", response.text);
+        }
+    });
+}
+
+/// Starts a further edge in this process, and returns its address.
+async fn edge_with(cluster: &Cluster, settings: &str) -> String {
+    let text =
+        format!("listen = '127.0.0.1:0'\nnodes = {:?}\nplaintext = true\n{settings}", cluster.node_rpcs());
+    let edge = banyan_edge::Edge::bind(toml::from_str(&text).expect("settings")).await.expect("a free port");
+    let address = edge.addresses().http.expect("a listener").to_string();
+    tokio::spawn(edge.serve(std::future::pending()));
+    while Application::new(&address, "").retrieve("-").await.expect("an answer").code != 2000 {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    address
+}
+
+#[test]
+fn old_clients_send_a_password_as_origin_or_need_a_server_without_rights() {
+    beside(Duration::from_secs(120), || async {
+        let cluster = cluster(Config { edges: 1, ..Config::default() }).await;
+        let names = "[onem2m]\nenabled = true\nname = 'in-name'\nid = '/in-cse'\n";
+        let credentials =
+            "[[credentials]]\nuser = 'lab'\npassword = 'a/secret'\nentity = '/m2m/applications/Clab'\n";
+        let strict =
+            edge_with(&cluster, &format!("plaintext_credentials = true\n{credentials}{names}")).await;
+        let lenient = edge_with(&cluster, &format!("open = true\n{names}without_rights = true\n")).await;
+        let old =
+            |edge: &str, origin: &str| Application::with_headers(edge, format!("X-M2M-Origin: {origin}\r\n"));
+        let ae = json!({ "m2m:ae": { "rn": "lab", "api": "x", "rr": false } });
+        let registered =
+            old(&strict, "lab:a/secret").create("~/in-cse", 2, &ae).await.expect("an answer").expect(2001);
+        assert_eq!(registered["m2m:ae"]["aei"], "Clab");
+        for (edge, origin, code) in [
+            (&strict, "lab:a/secret", 2000),
+            (&strict, "lab:wrong", 4106),
+            (&strict, "SOrigin", 4106),
+            (&lenient, "SOrigin", 2000),
+        ] {
+            let response = old(edge, origin).retrieve("~/in-cse/in-name/lab").await.expect("an answer");
+            assert_eq!(response.code, code, "{origin}: {}", response.text);
         }
     });
 }

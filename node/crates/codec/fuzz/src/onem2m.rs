@@ -7,7 +7,7 @@ use banyan_model::{
         extra,
         filter::Filter,
         id::{self, CseNames},
-        shown::Shown,
+        shown::ShownResource,
         types::TYPES,
     },
 };
@@ -33,7 +33,7 @@ pub fn read(octets: &[u8]) {
     for mut resource in numbers.into_iter().filter_map(|number| dialect.new_resource(number, body, None, "Cmyself").ok()) {
         resource.set(extra::ADDRESS, Value::Text("/m2m/containers/c".to_owned()));
         dialect.representation(&resource).expect("what was read can be shown");
-        if let (Ok(filter), Some(shown)) = (&filter, Shown::new(&scl, &names.id, &resource)) {
+        if let (Ok(filter), Some(shown)) = (&filter, ShownResource::new(&scl, &names.id, &resource)) {
             filter.matches_alone(&shown);
         }
     }

@@ -6,7 +6,7 @@ use banyan_model::{
     onem2m::{
         address, extra,
         id::resource_id,
-        shown::Shown,
+        shown::ShownResource,
         types::{Shape, TYPES, number},
     },
 };
@@ -51,7 +51,7 @@ impl Dialect<'_> {
 
     /// Returns the path of a view, the name of its type, as `m2m:cnt`, and its attributes; `None` if oneM2M has no such type.
     pub fn representation(&self, view: &Representation) -> Option<(Path, String, Map<String, Json>)> {
-        let Shown { of, path, attributes } = Shown::new(self.scl, &self.names.id, view)?;
+        let ShownResource { of, path, attributes } = ShownResource::new(self.scl, &self.names.id, view)?;
         let mut shown = Map::new();
         for (name, value) in attributes {
             let value = match value {

@@ -35,6 +35,11 @@ fn a_wrong_setting_is_named() {
         ("listen = \"nowhere\"", "invalid socket address"),
         (&format!("{SOUND}tokens = false"), "credentials: there are none"),
         (SOUND, "plaintext_credentials: listen alone"),
+        (&format!("{SOUND}open = true\n[onem2m]\nname = \"cse/in\""), "onem2m.name: begins with"),
+        (
+            &format!("{SOUND}plaintext_credentials = true\n[onem2m]\nwithout_rights = true"),
+            "onem2m.without_rights: needs",
+        ),
         (
             &format!("{SOUND}open = true\n[[credentials]]\ntoken = \"t\"\nentity = \"e\""),
             "credentials: either",

@@ -1,4 +1,4 @@
-//! What a request of oneM2M has beyond one of ETSI M2M (docs/decisions/0081).
+//! The parameters that a request of oneM2M has beyond those of ETSI M2M (docs/decisions/0080).
 
 use bytes::Bytes;
 use std::net::IpAddr;

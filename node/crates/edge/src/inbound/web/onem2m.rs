@@ -1,4 +1,4 @@
-//! The resource tree as oneM2M has it, at the same port (docs/decisions/0077 and 0081).
+//! The resource tree as oneM2M has it, at the same port (docs/decisions/0077 and 0080).
 //!
 //! A request becomes a [`Call`]. Most calls are one request to the cluster, whose answer `result` writes in the words of oneM2M.
 

@@ -8,7 +8,7 @@ use crate::{
     onem2m::{
         address, extra,
         filter::{Filter, Subject},
-        shown::Shown,
+        shown::ShownResource,
         types::{Type, number},
         view,
     },
@@ -84,7 +84,7 @@ impl<V: TreeView> Step<'_, V> {
         view: &Representation,
         governed: &Path,
     ) -> Result<(), V::Error> {
-        let Some(shown) = Shown::new(self.tree.scl, "", view) else { return Ok(()) };
+        let Some(shown) = ShownResource::new(self.tree.scl, "", view) else { return Ok(()) };
         if !self.is_in_reach(filter, &shown.path, 0)
             || shown.path == self.search.prefix
             || !filter.matches(&shown, |subject| self.relatives(subject, &shown.path, view.resource_type))?
@@ -122,7 +122,12 @@ impl<V: TreeView> Step<'_, V> {
     }
 
     /// Of the instances of a container only the newest counts as a child.
-    fn relatives(&self, subject: Subject, path: &Path, of: ResourceType) -> Result<Vec<Shown>, V::Error> {
+    fn relatives(
+        &self,
+        subject: Subject,
+        path: &Path,
+        of: ResourceType,
+    ) -> Result<Vec<ShownResource>, V::Error> {
         let mut views = Vec::new();
         if subject == Subject::Parent {
             let parent = address::parent(path);
@@ -144,6 +149,6 @@ impl<V: TreeView> Step<'_, V> {
                 }
             }
         }
-        Ok(views.iter().filter_map(|view| Shown::new(self.tree.scl, "", view)).collect())
+        Ok(views.iter().filter_map(|view| ShownResource::new(self.tree.scl, "", view)).collect())
     }
 }

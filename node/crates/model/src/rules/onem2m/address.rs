@@ -281,7 +281,9 @@ fn instance_place<V: TreeView>(tree: &Tree<'_, V>, path: Path) -> Result<Option<
 /// refusal comes after the check of rights.
 fn for_child(path: Path, parent: &Representation, child: &mut Representation) -> Path {
     let numbers = Type::of(parent).zip(Type::of(child));
-    let may_stand = numbers.is_some_and(|(parent, child)| child.parents.contains(&parent.number));
+    // Other children of CSEBase have a subtree of their own and a name to claim. A group that has it as a member gives neither.
+    let is_root = path.segments().is_empty() && child.resource_type != ResourceType::Subscription;
+    let may_stand = numbers.is_some_and(|(parent, child)| child.parents.contains(&parent.number)) && !is_root;
     let Some(collection) = collection_for(parent.resource_type, child.resource_type).filter(|_| may_stand)
     else {
         return path;

@@ -1,4 +1,4 @@
-//! Names below CSEBase (docs/decisions/0081). Its children are in all shards, and the name of an application is not its id. So a
+//! Names below CSEBase (docs/decisions/0080). Its children are in all shards, and the name of an application is not its id. So a
 //! create first claims the name, in the slot where an application with this id would be.
 //!
 //! A claim never proves that its holder exists or has the name: the holder's own subtree checks that.

@@ -5,7 +5,7 @@
 
 pub use crate::record::{Event, EventKind, EventResource};
 
-use super::{extra, filter::Filter, shown::Shown, view};
+use super::{extra, filter::Filter, shown::ShownResource, view};
 use crate::{Path, Representation, Scl, Timestamp, Uri, outbox::OutboxEntry, record::Message};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -72,7 +72,7 @@ pub fn selects(
     criteria.is_empty()
         || Filter::new(criteria)
             .ok()
-            .zip(Shown::new(scl, "", view))
+            .zip(ShownResource::new(scl, "", view))
             .is_some_and(|(filter, shown)| filter.matches_alone(&shown))
 }
 

@@ -3,7 +3,7 @@
 mod labels;
 
 use super::{
-    shown::Shown,
+    shown::ShownResource,
     types::{Shape, TYPES},
 };
 use crate::{Refusal, StatusCode, Timestamp, Value};
@@ -126,8 +126,8 @@ impl Filter {
     /// Those of `relatives`.
     pub fn matches<E>(
         &self,
-        resource: &Shown,
-        mut relatives: impl FnMut(Subject) -> Result<Vec<Shown>, E>,
+        resource: &ShownResource,
+        mut relatives: impl FnMut(Subject) -> Result<Vec<ShownResource>, E>,
     ) -> Result<bool, E> {
         for condition in &self.conditions {
             let holds = match condition.subject {
@@ -142,7 +142,7 @@ impl Filter {
     }
 
     /// Returns true if a resource matches; conditions on its relatives do not hold.
-    pub fn matches_alone(&self, resource: &Shown) -> bool {
+    pub fn matches_alone(&self, resource: &ShownResource) -> bool {
         let Ok(matches) = self.matches::<std::convert::Infallible>(resource, |_| Ok(Vec::new()));
         matches
     }
@@ -234,7 +234,7 @@ fn subject_of(name: &str) -> Result<(Subject, &str), Refusal> {
 }
 
 impl Condition {
-    fn holds(&self, resource: &Shown) -> bool {
+    fn holds(&self, resource: &ShownResource) -> bool {
         let is_media_type = self.attribute == "cty";
         let value = resource.get(if is_media_type { "con" } else { &self.attribute });
         match (&self.test, value) {

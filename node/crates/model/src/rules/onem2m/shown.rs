@@ -22,7 +22,7 @@ const EXECUTION_STATES: [(&str, i64); 4] =
 
 /// A resource as oneM2M has it.
 #[derive(Clone, Debug)]
-pub struct Shown {
+pub struct ShownResource {
     /// Its type.
     pub of: &'static Type,
     /// Its path.
@@ -31,9 +31,9 @@ pub struct Shown {
     pub attributes: Vec<(&'static str, Value)>,
 }
 
-impl Shown {
+impl ShownResource {
     /// Shows a view; `None` if oneM2M has no such type. `cse`: the resource-ID of CSEBase.
-    pub fn new(scl: &Scl, cse: &str, view: &Representation) -> Option<Shown> {
+    pub fn new(scl: &Scl, cse: &str, view: &Representation) -> Option<ShownResource> {
         let of = Type::of(view)?;
         let path = scl.local_path(view.text(extra::ADDRESS)?)?;
         let id_of = |path: &Path| if path.segments().is_empty() { cse.to_owned() } else { resource_id(path) };
@@ -52,7 +52,7 @@ impl Shown {
         attributes.extend(
             of.attributes.iter().filter_map(|attribute| Some((attribute.name, source.value(attribute)?))),
         );
-        Some(Shown { of, path, attributes })
+        Some(ShownResource { of, path, attributes })
     }
 
     /// Returns the value of an attribute.

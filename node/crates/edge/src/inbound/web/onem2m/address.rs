@@ -42,7 +42,7 @@ impl Address {
             Some(id) if below.is_empty() => {
                 return Ok(Address { request: Some(id.to_owned()), ..Address::default() });
             }
-            _ => id::path_of(first).ok_or_else(|| {
+            _ => id::path_of(first).filter(|path| path.root_collection().is_none()).ok_or_else(|| {
                 unknown(format!("{first} is no resource-ID, and CSEBase is called {}", names.name))
             })?,
         };
@@ -98,7 +98,7 @@ mod tests {
                 Ok(Address { names: vec!["la".to_owned()], ..container.clone() })
             );
         }
-        for text in ["/other/cse-in", "//sp/other", "q.x", "Mobius/app"] {
+        for text in ["/other/cse-in", "//sp/other", "q.x", "c", "Mobius/app"] {
             assert_eq!(of(text), Err(4004), "{text}");
         }
     }

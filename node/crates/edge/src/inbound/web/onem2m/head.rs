@@ -1,4 +1,4 @@
-//! What the request line and the headers say (docs/standard/onem2m/requests.md 3).
+//! The parameters in the request line and the headers (docs/standard/onem2m/requests.md 3).
 
 use super::{
     answer::{Answer, Code},

@@ -32,7 +32,7 @@ const COMPLETED: u8 = 1;
 const FAILED: u8 = 2;
 const PENDING: u8 = 3;
 
-/// What is stored with a request. No field may be renamed.
+/// The record that is stored with a request. No field may be renamed.
 #[derive(Serialize, Deserialize)]
 struct Note {
     head: Head,

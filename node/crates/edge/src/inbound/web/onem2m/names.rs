@@ -52,7 +52,7 @@ impl RootNames {
 
 /// The place of a resource.
 pub(super) struct Location {
-    /// What the address leads to: the resource, or a virtual child of it.
+    /// The end of the address: the resource, or a virtual child of it.
     pub(super) path: Path,
     /// The type of the resource and the names on the way to it.
     pub(super) view: Representation,

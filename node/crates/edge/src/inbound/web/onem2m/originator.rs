@@ -1,4 +1,4 @@
-//! Who sends a request, and which AE-ID a registration gets (docs/standard/onem2m/procedures.md 2). The checks are those of ETSI
+//! The originator of a request, and the AE-ID of a registration (docs/standard/onem2m/procedures.md 2). The checks are those of ETSI
 //! M2M: `X-M2M-Origin` has to agree with what the connection has proved, exactly as `From`.
 
 use super::{

@@ -9,7 +9,7 @@ use super::{
 };
 use banyan_model::{
     Body, Path, Refusal, Representation, ResourceType, ResponsePrimitive, StatusCode, Value,
-    onem2m::{extra, id, shown::Shown, types::number},
+    onem2m::{extra, id, shown::ShownResource, types::number},
     value::Struct,
 };
 use banyan_proto::convert;
@@ -85,7 +85,7 @@ impl Call {
                 Answer::refusal(
                     refusal.code,
                     format!(
-                        "{id} has no right to do this; X-M2M-Origin has to be the AE-ID (aei) of an application that has{hint}"
+                        "{id} has no right to do this; an application sends its AE-ID (aei) in X-M2M-Origin{hint}"
                     ),
                 )
             }
@@ -135,7 +135,7 @@ impl Call {
     fn check_conditions(&self, view: &Representation) -> Result<(), Answer> {
         let filter = &self.parameters.filter;
         if filter.parameters().is_empty()
-            || Shown::new(&self.cse.scl, &self.cse.names.id, view)
+            || ShownResource::new(&self.cse.scl, &self.cse.names.id, view)
                 .is_some_and(|shown| filter.matches_alone(&shown))
         {
             return Ok(());

@@ -6,7 +6,7 @@ fn filter(query: &str) -> Result<Filter, Refusal> {
     Filter::new(pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
 }
 
-fn lamp() -> Shown {
+fn lamp() -> ShownResource {
     let attributes = vec![
         ("rn", Value::Text("street-lamp".to_owned())),
         ("ty", Value::Long(3)),
@@ -14,7 +14,7 @@ fn lamp() -> Shown {
         ("st", Value::Long(7)),
         ("lbl", Value::List(vec!["color:red".to_owned(), "outdoor".to_owned()])),
     ];
-    Shown { of: Type::named("cnt").expect("a type"), path: Path::scl_base(), attributes }
+    ShownResource { of: Type::named("cnt").expect("a type"), path: Path::scl_base(), attributes }
 }
 
 #[test]
