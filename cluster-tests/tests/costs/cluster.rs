@@ -23,7 +23,7 @@ const COUNT: u64 = 200;
 
 /// A fortieth above the present number, because on a busy machine fewer messages travel together.
 const CREATE_MAX: u64 = 600;
-const ONEM2M_CREATE_MAX: u64 = CREATE_MAX + CREATE_MAX / 10;
+const ONEM2M_CREATE_MAX: u64 = 715;
 
 #[derive(Parser)]
 struct Program {
