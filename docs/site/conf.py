@@ -5,7 +5,7 @@ import re
 project = "Banyan"
 extensions = ["myst_parser"]
 root_doc = "docs/README"
-include_patterns = ["README.md", "CHANGELOG.md", "helm/banyan/README.md", "docs/*.md", "docs/*/*.md", "docs/clients/*/README.md", "cluster-tests/README.md", "cluster-tests/**/README.md", "helm/tests/README.md", "node/crates/model/tables/README.md"]
+include_patterns = ["README.md", "CHANGELOG.md", "helm/banyan/README.md", "docs/*.md", "docs/*/*.md", "docs/standard/onem2m/*.md", "docs/clients/*/README.md", "cluster-tests/README.md", "cluster-tests/**/README.md", "helm/tests/README.md", "node/crates/model/tables/README.md"]
 highlight_language = "text"
 # Links to headings are checked down to this level.
 myst_heading_anchors = 4
@@ -15,7 +15,7 @@ html_title = "Banyan"
 html_copy_source = False
 
 # Pages that list others: the side bar has what they link to, under their headings.
-LISTS = ["docs/README", "docs/decisions/README", "docs/standard/README", "docs/testing"]
+LISTS = ["docs/README", "docs/decisions/README", "docs/standard/README", "docs/standard/onem2m/README", "docs/testing"]
 
 
 def list_pages(_app, page, source):
