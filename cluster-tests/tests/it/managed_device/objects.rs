@@ -69,7 +69,9 @@ fn an_object_keeps_its_parameters_and_shows_their_new_values() {
                          </x:PeriodicInformInterval></m2m:mgmtObj>"
                     );
                     let server = format!("{MGMT_OBJS}/server");
-                    expect("a change", 200, application.update(&server, &changed).await);
+                    // The response has no document if the shard's leader changes right after the write.
+                    let status = application.update(&server, &changed).await.expect("a reply").status;
+                    assert!(matches!(status, 200 | 204), "a change: {status}");
                     element_of(&mut application, "server", "URL").await;
                     wait_for_element(&mut application, "server", "PeriodicInformInterval", value).await;
                 }
