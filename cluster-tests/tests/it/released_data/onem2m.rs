@@ -1,4 +1,4 @@
-//! What a release has stored, read by oneM2M: each resource has its id, and the ids that it names lead somewhere.
+//! The data of a release, read by oneM2M: each resource has its id, and the ids that it names lead somewhere.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
