@@ -374,7 +374,7 @@ struct Inner {
     /// Held while an operator's recovery changes something.
     recovering: tokio::sync::Mutex<()>,
     /// Held while the members of group 0 change; Raft allows one change at a time.
-    changing_members: tokio::sync::Mutex<()>,
+    changing_members: tokio::sync::Semaphore,
     /// True while this node should not lead because of its disk.
     unwell: AtomicBool,
     /// Information on the shards that this node leads, which the directory's leader needs to split them.
@@ -417,7 +417,7 @@ impl Directory {
             peers: watch::Sender::default(),
             given_up,
             recovering: tokio::sync::Mutex::default(),
-            changing_members: tokio::sync::Mutex::default(),
+            changing_members: tokio::sync::Semaphore::new(1),
             unwell: AtomicBool::new(false),
             splits: Mutex::default(),
             closed: Mutex::default(),

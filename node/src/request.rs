@@ -9,6 +9,7 @@
 pub use crate::renamed::request::*;
 
 mod aggregation;
+mod all_shards;
 mod call;
 mod channel_requests;
 mod config;

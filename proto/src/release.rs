@@ -44,11 +44,13 @@ pub enum Feature {
     Merge,
     /// oneM2M: its requests, the extras of resources, `patch` and the claims on names in the log, and events in the outbox.
     OneM2m,
+    /// Questions to all shards go to their nodes and wake nobody: `node_question` between nodes, `sleeping` on their links.
+    NodeQuestions,
 }
 
 impl Feature {
     /// All features of this release.
-    pub const ALL: [Feature; 12] = [
+    pub const ALL: [Feature; 13] = [
         Feature::Placement,
         Feature::KeysGroup,
         Feature::Split,
@@ -61,6 +63,7 @@ impl Feature {
         Feature::LinkIndexComplete,
         Feature::Merge,
         Feature::OneM2m,
+        Feature::NodeQuestions,
     ];
 
     /// Returns the name under which the feature is stored, sent and shown.
@@ -78,6 +81,7 @@ impl Feature {
             Feature::LinkIndexComplete => "link-index-complete",
             Feature::Merge => "merge",
             Feature::OneM2m => "onem2m",
+            Feature::NodeQuestions => "node-questions",
         }
     }
 
@@ -93,7 +97,8 @@ impl Feature {
             | Feature::LinkIndex
             | Feature::LinkIndexComplete
             | Feature::Merge
-            | Feature::OneM2m => "0.3.0",
+            | Feature::OneM2m
+            | Feature::NodeQuestions => "0.3.0",
         }
     }
 

@@ -124,6 +124,9 @@ pub struct Options {
     /// Numbers of applications for `applications`, one after the other.
     #[arg(long, value_delimiter = ',', default_value = "50000,500000")]
     applications: Vec<u64>,
+    /// Number of applications that `applications` then founds a cluster with, by copying the last one in its backup.
+    #[arg(long)]
+    copied: Option<u64>,
     /// Requests per second of each kind of honest clients in `attack`; should be well below the machine's capacity.
     #[arg(long, default_value_t = 200.0)]
     honest_rate: f64,
@@ -227,7 +230,7 @@ pub async fn run(options: Options) -> Result<(), String> {
         nodes::run(&folder, options.duration(), options.nodes, options.shards).await?;
     }
     if options.wants(Table::Applications) {
-        discovery::applications::run(&folder, &options.applications, options.shards).await?;
+        discovery::applications::run(&folder, &options.applications, options.copied, options.shards).await?;
     }
     if !options.tables.is_empty() && options.tables.iter().all(Table::is_of_its_own) {
         return Ok(());

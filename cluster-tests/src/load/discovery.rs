@@ -7,6 +7,7 @@
 //! searched for.
 
 pub mod applications;
+mod copies;
 mod listing;
 
 use std::cell::Cell;

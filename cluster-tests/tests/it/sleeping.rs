@@ -9,7 +9,7 @@ use cluster_tests::cluster::{Cluster, Config};
 use cluster_tests::metrics::Metrics;
 use cluster_tests::process::POLL;
 
-use crate::support::{alone, application, cluster, expect};
+use crate::support::{alone, application, cluster, create_all, expect};
 
 const SHARDS: u64 = 4;
 const WITHIN: Duration = Duration::from_secs(20);
@@ -56,6 +56,39 @@ fn who_asks_a_sleeping_shard_does_not_notice() {
         cluster.start_node(leader);
         cluster.wait_node(leader).await;
         cluster.wait_asleep(WITHIN).await;
+    });
+}
+
+#[test]
+fn discoveries_and_lists_wake_only_the_shard_of_scl_base() {
+    alone(Duration::from_secs(150), || async {
+        const MANY_SHARDS: u64 = 24;
+        const APPLICATIONS: usize = 40;
+        let config = Config { shards: MANY_SHARDS, hibernate_after_ms: Some(2_000), ..Config::default() };
+        let mut cluster = cluster(config).await;
+        let names = (0..APPLICATIONS).map(|n| body::application(&format!("meter{n}"), None));
+        create_all(&cluster, "/m2m", "/m2m/applications", names).await;
+        cluster.wait_asleep(WITHIN).await;
+
+        let mut device = cluster.device("/m2m").with_timeout(WITHIN);
+        let mut ask_all_shards = async || {
+            let discovery = "/m2m/discovery?searchPrefix=/m2m/applications";
+            for target in [discovery, "/m2m/applications"] {
+                let reply = expect(target, 200, device.retrieve(target).await);
+                assert_eq!(reply.text().matches("/m2m/applications/meter").count(), APPLICATIONS, "{target}");
+            }
+            expect("an address of no SCL", 404, device.retrieve("/nobody/applications").await);
+        };
+        ask_all_shards().await;
+        let asleep = cluster.asleep().await;
+        // The index of links is in one more shard.
+        assert!(asleep >= 3 * (MANY_SHARDS - 2), "{asleep} replicas sleep");
+
+        // Another node than that of sclBase's shard, whose shards are then asked before they have new leaders.
+        cluster.wait_asleep(WITHIN).await;
+        let other = (cluster.leader("/m2m").await + 1) % 3;
+        cluster.kill_node(other);
+        ask_all_shards().await;
     });
 }
 

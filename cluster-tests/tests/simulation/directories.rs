@@ -460,6 +460,8 @@ struct Talk {
     octets: u64,
     /// Questions of one node to another.
     questions: u64,
+    /// Times that a task of a living node has run.
+    steps: u64,
 }
 
 impl Cluster {
@@ -473,6 +475,7 @@ impl Cluster {
             frames: frames.swap(0, Ordering::Relaxed),
             octets: octets.swap(0, Ordering::Relaxed),
             questions: questions.swap(0, Ordering::Relaxed),
+            steps: self.alive().map(|node| node.member.take_steps()).sum(),
         };
         println!("{:>4} s  {name}: {talk:?}", self.begin.elapsed().as_secs());
         self.stage = Instant::now();

@@ -213,7 +213,7 @@ impl Directory {
     pub(super) async fn tend_directory(&self, view: &View, voters: &BTreeSet<NodeId>) {
         let Some(group) = self.led(GROUP) else { return };
         // New members are being admitted: the next round sees the result.
-        let Ok(_turn) = self.inner.changing_members.try_lock() else { return };
+        let Ok(_turn) = self.inner.changing_members.try_acquire() else { return };
         let members: BTreeSet<NodeId> = view.map.members.keys().copied().collect();
         self.bring_in_time(&group, &group.status(), voters, &members).await;
     }

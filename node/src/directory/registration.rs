@@ -71,7 +71,7 @@ impl Directory {
         if !is_missing() {
             return Ok(());
         }
-        let _turn = self.inner.changing_members.lock().await;
+        let _turn = self.inner.changing_members.acquire().await.expect("it is never closed");
         let view = self.views().borrow().clone();
         let members = view.iter().flat_map(|view| view.map.members.keys().copied());
         let missing = missing_in(&group.status(), members.chain([node]));

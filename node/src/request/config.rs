@@ -18,9 +18,9 @@ pub struct Config {
     /// Maximum number of members of a root collection in one response to a client that cannot request pages, such as
     /// groups and other parts of the cluster itself. Default 20,000.
     pub members_max: usize,
-    /// Maximum number of shards queried at once for a listing or a discovery, for each node of the cluster. Default 4.
+    /// Maximum number of shards that this node searches at once for one discovery. Default 4.
     pub gather_per_node_max: usize,
-    /// Maximum number of shards queried at once for a listing or a discovery, in the whole cluster. Default 1,024.
+    /// Maximum number of nodes queried at once for a listing or a discovery. Default 1,024.
     pub gather_max: usize,
     /// Maximum number of members that one fan-out of a group addresses at once. Default 32.
     pub fan_out_concurrency: usize,

@@ -1,28 +1,27 @@
 //! Discovery over the cluster: every shard returns its matches, filtered by the rights of the requestingEntity.
 
-use super::Desk;
-use crate::subtree::ShardError;
-use banyan_client::RequestError;
+use super::{Desk, all_shards::unexpected_answer};
+use banyan_client::{RequestError, ShardPlace};
 use banyan_model::{
     Entity, Path, Refusal, RequestPrimitive, ResponsePrimitive, StatusCode,
     placement::Extent,
-    query::{self, Cursor, Search},
+    query::{self, Search},
 };
-use futures_util::{StreamExt, TryStreamExt, stream};
-use std::{
-    collections::{BTreeSet, HashSet},
-    time::Instant,
+use banyan_proto::{
+    convert,
+    v1::{answer::What, internal::Kind},
 };
+use std::{collections::HashSet, time::Instant};
 
-/// Number of addresses requested from all shards at once, about a megabyte, and the least from one of them.
+/// Number of addresses requested from all nodes at once, about a megabyte, and the least from one of them.
 const PAGE: usize = 8_000;
 const PAGE_MIN: usize = 16;
 /// Maximum number of matches before the first one of an answer; all of them are found again for it.
 const SKIPPED_MAX: usize = 10_000;
 
 impl Desk {
-    /// Completes sclBase's own response with the matches of all shards. Memory holds a page for each shard that is
-    /// being queried, and the response with one address more than it may contain, which shows that there are more.
+    /// Completes sclBase's own response with the matches of all shards. Memory holds a page for each node, and the
+    /// response with one address more than it may contain, which shows that there are more.
     pub(super) async fn with_discovered(
         &self,
         response: ResponsePrimitive,
@@ -40,16 +39,12 @@ impl Desk {
         let size_max = criteria.max_size.and_then(|size| usize::try_from(size).ok()).unwrap_or(usize::MAX);
         let addresses_max = size_max.min(self.inner.config.discovered_max);
         let entity = &request.requesting_entity;
-        let search = &search;
-        let in_all =
-            |shards| self.discover(entity, search, concerned(shards, search), addresses_max, deadline);
-        match self.of_all(in_all).await {
-            Ok(mut found) => {
-                let truncated = found.len() > addresses_max;
-                while found.len() > addresses_max {
-                    found.pop_last();
-                }
-                query::discovered(found.into_iter().collect(), truncated)
+        match self.of_all(|shards| self.discover(entity, &search, shards, addresses_max, deadline)).await {
+            Ok(mut addresses) => {
+                let truncated = addresses.len() > addresses_max;
+                addresses.sort_unstable();
+                addresses.truncate(addresses_max);
+                query::discovered(addresses, truncated)
             }
             Err(error) => error.response(),
         }
@@ -70,19 +65,7 @@ impl Desk {
         }
         let wanted = wanted.unwrap_or(usize::MAX).min(self.inner.config.discovered_max);
         let most = skipped + wanted;
-        let in_all = |shards| async move {
-            let mut parts = stream::iter(concerned(shards, search))
-                .map(|shard| self.discovered_in(shard, entity, search, most, deadline))
-                .buffered(self.asked_at_once());
-            let mut matches = Vec::new();
-            while matches.len() <= most
-                && let Some(part) = parts.try_next().await?
-            {
-                matches.extend(part);
-            }
-            Ok(matches)
-        };
-        match self.of_all(in_all).await {
+        match self.of_all(|shards| self.discover(entity, search, shards, most, deadline)).await {
             Ok(matches) => {
                 let truncated = matches.len() > most;
                 query::discovered(matches.into_iter().skip(skipped).take(wanted).collect(), truncated)
@@ -113,8 +96,8 @@ impl Desk {
         })
     }
 
-    /// Returns at least one match more than `most` if there are so many. Each original appears once, even if it has
-    /// several announcements.
+    /// Returns the matches in the order of the shards: one more than `addresses_max` if there are so many, and the first
+    /// ones if the search is by oneM2M. Each original appears once, even if it has several announcements.
     async fn discover(
         &self,
         entity: &Entity,
@@ -122,68 +105,59 @@ impl Desk {
         shards: Vec<Extent>,
         addresses_max: usize,
         deadline: Instant,
-    ) -> Result<BTreeSet<String>, RequestError> {
-        let mut parts = stream::iter(shards)
-            .map(|shard| self.discovered_in(shard, entity, search, addresses_max, deadline))
-            .buffer_unordered(self.asked_at_once());
-        let mut addresses = BTreeSet::new();
-        while addresses.len() <= addresses_max
-            && let Some(part) = parts.try_next().await?
-        {
-            addresses.extend(part);
-        }
-        Ok(addresses)
-    }
-
-    /// Returns the matches of one shard in the order in which they are found, each once.
-    async fn discovered_in(
-        &self,
-        shard: Extent,
-        entity: &Entity,
-        search: &Search,
-        addresses_max: usize,
-        deadline: Instant,
     ) -> Result<Vec<String>, RequestError> {
-        let mut addresses = Vec::new();
-        let mut known = HashSet::new();
-        let mut from = None;
+        let nodes = self.inner.views.borrow().as_ref().map_or(1, |view| view.map.members.len());
+        let mut searches: Vec<ShardSearch> =
+            concerned(shards, search).into_iter().map(ShardSearch::new).collect();
         loop {
-            let share = (PAGE / self.asked_at_once()).max(PAGE_MIN);
-            let limit = (addresses_max + 1 - addresses.len()).min(share);
-            let (uris, next) = self.discover_page(shard, entity, search, from, limit, deadline).await?;
-            addresses.extend(uris.into_iter().filter(|uri| known.insert(uri.clone())));
-            from = next;
-            if from.is_none() || addresses.len() > addresses_max {
-                return Ok(addresses);
+            let is_enough = cut(&mut searches, addresses_max + 1);
+            let places: Vec<ShardPlace> = searches.iter().filter_map(|search| search.next.clone()).collect();
+            if places.is_empty() || (is_enough && search.filter.is_none()) {
+                let mut known = HashSet::new();
+                let addresses = searches.into_iter().flat_map(|search| search.addresses);
+                return Ok(addresses.filter(|address| known.insert(address.clone())).collect());
+            }
+            let share = (PAGE / nodes.clamp(1, places.len())).max(PAGE_MIN).min(addresses_max + 1);
+            let share = u32::try_from(share).unwrap_or(u32::MAX);
+            let question = Kind::Discover(convert::discover_to_wire(entity, search, None, share));
+            for (shard, answer) in self.ask_shards(&question, places, deadline).await? {
+                let position = searches.binary_search_by_key(&shard.last, |search| search.shard.last);
+                let (Ok(position), What::Discovered(page)) = (position, answer) else {
+                    return Err(unexpected_answer());
+                };
+                searches[position].addresses.extend(page.uris);
+                searches[position].next = page.next.map(|from| ShardPlace { shard, from: Some(from) });
             }
         }
     }
+}
 
-    async fn discover_page(
-        &self,
-        shard: Extent,
-        entity: &Entity,
-        search: &Search,
-        from: Option<Cursor>,
-        limit: usize,
-        deadline: Instant,
-    ) -> Result<(Vec<String>, Option<Cursor>), RequestError> {
-        if let Some(here) = self.inner.shards.get(shard.id).filter(|_| !self.inner.config.majority_reads) {
-            match here.discover(entity, search, from.clone(), limit, deadline).await {
-                Ok(page) if here.reaches(shard.last) => return Ok(page),
-                // After a split, another shard has a part of it; this node's map does not show that yet.
-                Ok(_) => {}
-                // Another node leads the shard.
-                Err(ShardError::NotLeader { .. }) => {}
-                Err(error) => {
-                    let error = &error as &dyn std::error::Error;
-                    tracing::debug!(shard = shard.id.0, error, "the leader is asked what is discovered");
-                }
-            }
-        }
-        let limit = u32::try_from(limit).unwrap_or(u32::MAX);
-        self.inner.client.discover(shard, entity, search, from.as_ref(), limit, deadline.into()).await
+/// The progress of a search in one shard.
+struct ShardSearch {
+    shard: Extent,
+    addresses: Vec<String>,
+    /// `None` when no more are needed from it.
+    next: Option<ShardPlace>,
+}
+
+impl ShardSearch {
+    fn new(shard: Extent) -> ShardSearch {
+        ShardSearch { shard, addresses: Vec::new(), next: Some(shard.into()) }
     }
+}
+
+/// Gives up all that comes after the first `count` different addresses. Returns false if there are not so many yet.
+fn cut(searches: &mut Vec<ShardSearch>, count: usize) -> bool {
+    let mut known = HashSet::new();
+    let end = searches.iter().enumerate().find_map(|(position, search)| {
+        let is_last = |address| known.insert(address) && known.len() == count;
+        search.addresses.iter().position(is_last).map(|last| (position, last))
+    });
+    let Some((position, last)) = end else { return false };
+    searches.truncate(position + 1);
+    searches[position].addresses.truncate(last + 1);
+    searches[position].next = None;
+    true
 }
 
 /// Returns those of all shards that a search concerns. The resources of a subtree are in one shard, which may have changed since.

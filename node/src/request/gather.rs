@@ -3,26 +3,23 @@
 //! A page queries each shard for its next members after the same name, and ends where the first of these shares ends.
 //! So only one page is in memory, not the collection, and leaders may change between two pages.
 
-use super::{Config, Desk};
-use crate::{directory::View, subtree::ShardError};
+use super::{Desk, all_shards::unexpected_answer};
 use banyan_client::RequestError;
 use banyan_model::{
     Body, RequestPrimitive, ResourceType, ResponsePrimitive, StatusCode, Value,
     placement::Extent,
     primitive::{ListPlace, Listing},
     query::members,
-    tree::{Member, Members},
+    tree::Members,
 };
-use futures_util::{StreamExt, TryStreamExt, stream};
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
+use banyan_proto::{
+    convert,
+    v1::{self, answer::What, internal::Kind},
 };
+use std::time::Instant;
 
 /// Minimum number of members requested from a shard, to limit the number of queries.
 const SHARE_MIN: usize = 16;
-/// Time after which every node has received a change of the map.
-const HEARD_WITHIN: Duration = Duration::from_millis(300);
 
 impl Desk {
     /// Completes the response of sclBase's own shard with the members of all shards.
@@ -49,9 +46,12 @@ impl Desk {
         let members_max = self.inner.config.members_max;
         let page = match &request.listing {
             Listing::Whole => self.all_members(collection, members_max, deadline).await,
-            Listing::First => self.page_of_members(collection, None, deadline).await,
-            Listing::From(ListPlace { after, .. }) => {
-                self.page_of_members(collection, after.as_deref(), deadline).await
+            Listing::First => self.page_of_members(collection, None, None, deadline).await,
+            Listing::From(ListPlace { list, after }) => {
+                // The lists after the first are those of announcements, which are mostly empty here.
+                let later_list = lists.iter().find(|(name, _)| name == list && after.is_none());
+                let member_type = later_list.map(|(_, member_type)| *member_type);
+                self.page_of_members(collection, after.as_deref(), member_type, deadline).await
             }
         };
         let page = match page {
@@ -67,33 +67,6 @@ impl Desk {
         response
     }
 
-    /// Sends a query to every shard, and repeats it if a shard was split meanwhile, because a part of its content would
-    /// be missing.
-    pub(super) async fn of_all<T, A>(&self, ask: impl Fn(Vec<Extent>) -> A) -> Result<T, RequestError>
-    where
-        A: Future<Output = Result<T, RequestError>>,
-    {
-        let mut views = self.inner.views.clone();
-        loop {
-            let shards = extents(&views.borrow_and_update());
-            let answer = ask(shards.clone()).await;
-            if answer.is_err() {
-                // The queried shard may have learned of the split before this node.
-                let _ = tokio::time::timeout(HEARD_WITHIN, views.changed()).await;
-            }
-            if extents(&views.borrow()) == shards {
-                return answer;
-            }
-        }
-    }
-
-    /// Returns the number of shards that one request asks at the same time: more nodes answer more.
-    pub(super) fn asked_at_once(&self) -> usize {
-        let Config { gather_per_node_max, gather_max, .. } = self.inner.config;
-        let nodes = self.inner.views.borrow().as_ref().map_or(1, |view| view.map.members.len());
-        (gather_per_node_max * nodes).clamp(1, gather_max.max(1))
-    }
-
     /// Returns all members, or fails if there are more than `most`.
     async fn all_members(
         &self,
@@ -104,7 +77,7 @@ impl Desk {
         let mut all = Members::default();
         loop {
             let after = all.members.last().map(|(_, member)| member.id.clone());
-            let page = self.page_of_members(collection, after.as_deref(), deadline).await?;
+            let page = self.page_of_members(collection, after.as_deref(), None, deadline).await?;
             all.members.extend(page.members);
             all.more = page.more;
             if all.members.len() > members_max {
@@ -116,64 +89,33 @@ impl Desk {
         }
     }
 
-    /// Returns the members after a name, from all shards.
+    /// Returns the members after a name, from all shards. With a `member_type`, members of other types may be left out.
     async fn page_of_members(
         &self,
         collection: &str,
         after: Option<&str>,
+        member_type: Option<ResourceType>,
         deadline: Instant,
     ) -> Result<Members, RequestError> {
-        self.of_all(|shards| self.page_of(shards, collection, after, deadline)).await
+        let page_of = |shards: Vec<Extent>| async move {
+            // Names are spread over the shards by their hash, so each shard has a similar share of the next members.
+            let share = (members::PAGE.members / shards.len().max(1)).max(SHARE_MIN);
+            let question = Kind::ListMembers(v1::ListMembers {
+                collection: collection.to_owned(),
+                after: after.map(str::to_owned),
+                limit: u32::try_from(share).unwrap_or(u32::MAX),
+                r#type: member_type.map(|member_type| member_type.name().to_owned()),
+            });
+            let places = shards.into_iter().map(Into::into).collect();
+            let answers = self.ask_shards(&question, places, deadline).await?;
+            let parts = answers.into_iter().map(|(_, answer)| match answer {
+                What::Members(members) => Ok(convert::members(members)?),
+                _ => Err(unexpected_answer()),
+            });
+            Ok(members::joined(parts.collect::<Result<_, _>>()?, share))
+        };
+        self.of_all(page_of).await
     }
-
-    async fn page_of(
-        &self,
-        shards: Vec<Extent>,
-        collection: &str,
-        after: Option<&str>,
-        deadline: Instant,
-    ) -> Result<Members, RequestError> {
-        // Names are spread over the shards by their hash, so each shard has a similar share of the next members.
-        let share = (members::PAGE.members / shards.len().max(1)).max(SHARE_MIN);
-        let parts: Vec<Vec<Member>> = stream::iter(shards)
-            .map(|shard| self.share_of(shard, collection, after, share, deadline))
-            .buffer_unordered(self.asked_at_once())
-            .try_collect()
-            .await?;
-        Ok(members::joined(parts, share))
-    }
-
-    async fn share_of(
-        &self,
-        shard: Extent,
-        collection: &str,
-        after: Option<&str>,
-        share: usize,
-        deadline: Instant,
-    ) -> Result<Vec<Member>, RequestError> {
-        if let Some(here) = self.inner.shards.get(shard.id).filter(|_| !self.inner.config.majority_reads) {
-            match here.members(collection, after, share) {
-                Ok(page) if here.reaches(shard.last) => return Ok(page),
-                // After a split, another shard has a part of it; this node's map does not show that yet.
-                Ok(_) => {}
-                // Another node leads the shard.
-                Err(ShardError::NotLeader { .. }) => {}
-                Err(error) => {
-                    tracing::debug!(
-                        shard = shard.id.0,
-                        error = &error as &dyn std::error::Error,
-                        "members are asked for through the leader"
-                    );
-                }
-            }
-        }
-        let limit = u32::try_from(share).unwrap_or(u32::MAX);
-        self.inner.client.members(shard, collection, after, limit, deadline.into()).await
-    }
-}
-
-fn extents(view: &Option<Arc<View>>) -> Vec<Extent> {
-    view.as_ref().map_or_else(Vec::new, |view| view.map.shards.extents())
 }
 
 fn has_accessor(request: &RequestPrimitive) -> bool {

@@ -1,6 +1,10 @@
 //! Queries between nodes that serve requests to the tree.
 
-use super::{ClaimedShard, Desk, Kind, busy, pending, response_of};
+use super::{
+    ClaimedShard, Desk, Kind,
+    all_shards::{MEMBERS_MAX, discover_in},
+    busy, pending, response_of,
+};
 use crate::{
     directory::KEYS_GROUP,
     security::{Keys, KeysError},
@@ -14,7 +18,6 @@ use banyan_model::{
     query::DeviceState,
     route::{Claim, NextHop, Route},
     tables::Category,
-    value::NamedReference,
 };
 use banyan_proto::{
     convert,
@@ -24,11 +27,6 @@ use banyan_proto::{
 use bytes::Bytes;
 use std::time::Instant;
 
-/// Maximum number of members in one answer.
-const MEMBERS_MAX: u32 = 1_000;
-/// Maximum number of addresses in one answer; one step may find as many beyond it.
-const DISCOVERED_MAX: u32 = 1_000;
-
 /// Returns true if an edge may send this query, too.
 pub(super) fn is_for_edges(question: &v1::Internal) -> bool {
     use internal::Kind;
@@ -37,6 +35,7 @@ pub(super) fn is_for_edges(question: &v1::Internal) -> bool {
         Some(Kind::Command(command)) => matches!(command.operation, Some(v1::command::Operation::Update(_))),
         Some(Kind::Poll(_) | Kind::Taken(_) | Kind::Through(_) | Kind::Route(_)) => true,
         Some(Kind::Device(_) | Kind::ParametersChanged(_)) => true,
+        Some(Kind::NodeQuestion(question)) => question.question.as_deref().is_some_and(is_for_edges),
         _ => false,
     }
 }
@@ -81,33 +80,19 @@ impl Desk {
                     shard.resource(&path).map(|resource| response_of(&represent(resource)))
                 }));
             }
-            Some(internal::Kind::ListMembers(list)) => {
-                answer(self.ask_replica(None, claimed, |shard| {
-                    let limit = list.limit.min(MEMBERS_MAX) as usize;
-                    let members = shard.members(&list.collection, list.after.as_deref(), limit)?;
-                    Ok(What::Members(convert::members_to_wire(&members)))
-                }));
-            }
-            Some(internal::Kind::Route(uri)) => {
-                let others_by = self.inner.config.others_by.as_deref();
-                answer(self.ask_replica(None, claimed, |shard| {
-                    Ok(What::Routed(routed(shard.route(&uri, others_by)?)))
-                }));
-            }
-            Some(internal::Kind::Linked(link)) => {
-                answer(self.ask_replica(None, claimed, |shard| {
-                    Ok(scls(shard.linked(&link, MEMBERS_MAX as usize)?))
-                }));
-            }
-            Some(internal::Kind::Overlapping(link)) => {
-                answer(self.ask_replica(None, claimed, |shard| {
-                    Ok(scls(shard.overlapping(&link, MEMBERS_MAX as usize)?))
-                }));
+            Some(
+                question @ (internal::Kind::ListMembers(_)
+                | internal::Kind::Route(_)
+                | internal::Kind::Linked(_)
+                | internal::Kind::Overlapping(_)),
+            ) => answer(self.ask_replica(None, claimed, |shard| self.read_shard(shard, &question))),
+            Some(internal::Kind::NodeQuestion(question)) => {
+                self.answer_node_question(*question, deadline, answer)
             }
             Some(internal::Kind::Links(uri)) => {
                 let place = links::place(&uri).subtree();
                 answer(self.ask_replica(Some(&place), claimed, |shard| {
-                    let found = shard.links(&uri, MEMBERS_MAX as usize)?;
+                    let found = shard.links(&uri, MEMBERS_MAX)?;
                     let found: Vec<_> = found.into_iter().map(|scl| (ResourceType::Scl, scl)).collect();
                     let view = self.inner.views.borrow();
                     let is_complete =
@@ -192,11 +177,6 @@ impl Desk {
         deadline: Instant,
         answer: pending::Answer,
     ) {
-        let limit = question.limit.min(DISCOVERED_MAX) as usize;
-        let (entity, search, from) = match convert::discover(question) {
-            Ok(question) => question,
-            Err(error) => return answer(What::Refused(error.to_string())),
-        };
         let Some(responsible) = self.shard_in_map(claimed.shard) else {
             return answer(What::NotLeader(v1::NotLeader {
                 shard: claimed.shard.0,
@@ -211,9 +191,9 @@ impl Desk {
             return;
         };
         crate::task::spawn(async move {
-            ticket.answer(match shard.discover(&entity, &search, from, limit, deadline).await {
+            ticket.answer(match discover_in(&shard, question, deadline).await {
                 Ok(_) if !shard.reaches(claimed.last) => responsible.not_leader(None),
-                Ok((uris, next)) => What::Discovered(convert::discovered_to_wire(uris, next.as_ref())),
+                Ok(what) => what,
                 Err(error) => responsible.encode(Err(error)),
             });
         });
@@ -341,7 +321,7 @@ fn refused_keys(why: String) -> What {
     What::Keys(v1::KeysAnswer { kind: Some(refused) }.into())
 }
 
-fn routed(route: Option<Route>) -> v1::Routed {
+pub(super) fn routed(route: Option<Route>) -> v1::Routed {
     let Some(Route { claim, next }) = route else { return v1::Routed::default() };
     let Claim { by_link, matched, since, scl } = claim;
     let mut routed = v1::Routed { matched, by_link, since_ms: since.0, scl, ..v1::Routed::default() };
@@ -349,11 +329,6 @@ fn routed(route: Option<Route>) -> v1::Routed {
         (routed.uri, routed.host, routed.channel) = (Some(uri), host, channel.as_ref().map(Into::into));
     }
     routed
-}
-
-fn scls(references: Vec<NamedReference>) -> What {
-    let scls: Vec<_> = references.into_iter().map(|scl| (ResourceType::Scl, scl)).collect();
-    What::Members(convert::members_to_wire(&scls))
 }
 
 fn represent(resource: Option<banyan_model::record::Resource>) -> ResponsePrimitive {

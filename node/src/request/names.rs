@@ -116,8 +116,11 @@ impl Desk {
             match claim {
                 Ok(()) => desk.write_claimed(open, name, token),
                 // An earlier attempt of this request may have been applied meanwhile.
-                Err(_) if open.shard.knows(open.id).unwrap_or(false) => open.write(None),
-                Err(refusal) => open.ticket.answer(response_of(&refusal)),
+                Err(refusal) => match open.shard.knows(open.id) {
+                    Ok(true) => open.write(None),
+                    Ok(false) => open.ticket.answer(response_of(&refusal)),
+                    Err(error) => open.ticket.answer(open.responsible.encode(Err(error))),
+                },
             }
         });
     }

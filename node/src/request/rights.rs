@@ -16,7 +16,7 @@ use banyan_client::{Client, RequestError};
 use banyan_metrics::counters;
 use banyan_model::{
     Body, Entity, Method, Path, Representation, RequestPrimitive, StatusCode, Uri, announce,
-    placement::Extent, value::NamedReference,
+    value::NamedReference,
 };
 use futures_util::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
@@ -266,17 +266,7 @@ async fn registered(
     deadline: Instant,
 ) -> Result<Representation, RequestError> {
     let limit = u32::try_from(REGISTERED_MAX).unwrap_or(u32::MAX);
-    let of_all = |shards: Vec<Extent>| async {
-        stream::iter(shards)
-            .map(|shard| client.members(shard, "scls", None, limit, deadline.into()))
-            .buffer_unordered(ASKED_AT_ONCE)
-            .try_collect::<Vec<_>>()
-            .await
-    };
-    let members = client.of_all(of_all).await?.into_iter().flatten();
-    let mut members: Vec<NamedReference> = members.map(|(_, member)| member).collect();
-    members.sort_by(|a, b| a.id.cmp(&b.id));
-    members.dedup_by(|a, b| a.id == b.id);
+    let mut members = client.registered(limit, deadline.into()).await?;
     members.truncate(REGISTERED_MAX);
     let linked = stream::iter(members).map(|member| async move {
         let scl = resource(shards, client, &announce::scl_path(&member.id), deadline).await?;

@@ -31,6 +31,8 @@ use tokio::sync::{Semaphore, oneshot, watch};
 #[derive(Clone)]
 pub struct ShardHandle {
     pub(super) inner: Arc<Inner>,
+    /// True for the handles of [`Shards::confirmed`](super::Shards::confirmed).
+    pub(super) is_confirmed: bool,
 }
 
 pub(super) struct Inner {

@@ -19,7 +19,7 @@ use banyan_model::{
     Path, Scl,
     placement::{Shard, ShardId, SlotHistogram},
 };
-use banyan_raft::{Group, Groups};
+use banyan_raft::{Group, Groups, NotLeader, ReadProof};
 use banyan_storage::{GroupId, GroupState, KeyRange, Store};
 use parking_lot::RwLock;
 use ractor::{Actor, ActorRef};
@@ -132,7 +132,7 @@ impl Shards {
         ractor::call!(supervisor, |reply| supervisor::Message::Start(inner.clone(), reply))
             .map_err(|error| StartError::Actor(error.to_string()))?
             .map_err(StartError::Actor)?;
-        node.shards.write().insert(shard.id, ShardHandle { inner });
+        node.shards.write().insert(shard.id, ShardHandle { inner, is_confirmed: false });
         Ok(group)
     }
 
@@ -217,6 +217,22 @@ impl Shards {
     /// Returns all replicas of this node, by shard.
     pub fn all(&self) -> Vec<ShardHandle> {
         self.node.shards.read().values().cloned().collect()
+    }
+
+    /// Confirms that this node leads these shards, and lets them sleep. The returned handles serve one request: they list,
+    /// discover and find routes without a lease.
+    pub(crate) async fn confirmed(
+        &self,
+        shards: Vec<ShardHandle>,
+        proof: ReadProof,
+    ) -> Vec<Result<ShardHandle, ShardError>> {
+        let groups: Vec<Group> = shards.iter().map(|shard| shard.group().clone()).collect();
+        let confirmations = self.node.groups.confirm_reads(&groups, proof).await;
+        let confirmed = |(shard, confirmation): (ShardHandle, Result<(), NotLeader>)| {
+            confirmation?;
+            Ok(ShardHandle { is_confirmed: true, ..shard })
+        };
+        shards.into_iter().zip(confirmations).map(confirmed).collect()
     }
 
     /// Returns this node's replica of the shard that owns a path.

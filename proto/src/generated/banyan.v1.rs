@@ -2893,7 +2893,7 @@ pub mod submission {
 pub struct Internal {
     #[prost(
         oneof = "internal::Kind",
-        tags = "1, 2, 3, 40, 45, 46, 47, 35, 50, 41, 60, 85, 190, 270, 271, 281, 380, 400"
+        tags = "1, 2, 3, 40, 45, 46, 47, 35, 50, 41, 60, 85, 190, 270, 271, 281, 380, 400, 600"
     )]
     pub kind: ::core::option::Option<internal::Kind>,
 }
@@ -2955,7 +2955,34 @@ pub mod internal {
         /// The SCLs that were entered with a `link` at, above or below this URI. An edge may ask it, too. Answer: links.
         #[prost(string, tag = "400")]
         Links(::prost::alloc::string::String),
+        /// An edge may ask it if it may ask the question inside. Answer: shard_answers.
+        #[prost(message, tag = "600")]
+        NodeQuestion(::prost::alloc::boxed::Box<super::NodeQuestion>),
     }
+}
+/// One question for several shards that a node leads, which stay asleep: list_members, discover, route, linked or overlapping.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct NodeQuestion {
+    #[prost(message, optional, boxed, tag = "1")]
+    pub question: ::core::option::Option<::prost::alloc::boxed::Box<Internal>>,
+    #[prost(message, repeated, tag = "2")]
+    pub shards: ::prost::alloc::vec::Vec<ShardPlace>,
+}
+/// `last_slot`: as in Submission. `from`: of a discovery, in place of the question's own.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShardPlace {
+    #[prost(uint64, tag = "1")]
+    pub shard: u64,
+    #[prost(fixed64, tag = "2")]
+    pub last_slot: u64,
+    #[prost(message, optional, tag = "3")]
+    pub from: ::core::option::Option<DiscoveryCursor>,
+}
+/// In the order of the shards. A discovery leaves the last ones out when it has found `limit` URIs, or has taken its time.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ShardAnswers {
+    #[prost(message, repeated, tag = "1")]
+    pub answers: ::prost::alloc::vec::Vec<Answer>,
 }
 /// Held until a message waits in the polled channel, but not longer than this. Answer: polled, or a response.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2991,6 +3018,7 @@ pub struct Through {
     #[prost(string, tag = "3")]
     pub correlation_id: ::prost::alloc::string::String,
 }
+/// With a `type`, members of other types may be left out.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListMembers {
     #[prost(string, tag = "1")]
@@ -2999,6 +3027,8 @@ pub struct ListMembers {
     pub after: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(uint32, tag = "3")]
     pub limit: u32,
+    #[prost(string, optional, tag = "600")]
+    pub r#type: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// Asks a shard for the resources that the criteria select and the entity may know of.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3055,7 +3085,7 @@ pub struct Answer {
     pub correlation: u64,
     #[prost(
         oneof = "answer::What",
-        tags = "2, 3, 4, 5, 6, 7, 40, 45, 35, 60, 85, 190, 270, 380, 400"
+        tags = "2, 3, 4, 5, 6, 7, 40, 45, 35, 60, 85, 190, 270, 380, 400, 600"
     )]
     pub what: ::core::option::Option<answer::What>,
 }
@@ -3096,6 +3126,8 @@ pub mod answer {
         CheckProgress(super::CheckProgress),
         #[prost(message, tag = "400")]
         Links(super::Links),
+        #[prost(message, tag = "600")]
+        ShardAnswers(super::ShardAnswers),
     }
 }
 /// Commands that have not ended, where to wake the device, objects of its data model that applications want to see, and
@@ -3517,7 +3549,7 @@ pub struct ResponsePrimitive {
     #[prost(message, optional, tag = "35")]
     pub next: ::core::option::Option<ListPlace>,
 }
-/// What a request of oneM2M has beyond one of ETSI M2M.
+/// The parts of a request that only oneM2M has.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct OneM2mRequest {
     #[prost(enumeration = "OneM2mPurpose", tag = "1")]
@@ -6371,7 +6403,7 @@ pub struct RaftMessage {
     pub reply: bool,
     #[prost(
         oneof = "raft_message::Body",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 600"
     )]
     pub body: ::core::option::Option<raft_message::Body>,
 }
@@ -6406,6 +6438,9 @@ pub mod raft_message {
         Sleep(super::Sleep),
         #[prost(enumeration = "super::Rest", tag = "21")]
         Rest(i32),
+        /// A leader's, of no group: answered by those of the groups that still sleep under it.
+        #[prost(message, tag = "600")]
+        Sleeping(super::SleepingGroups),
     }
 }
 /// Nothing will happen in this group before a WAKE: it has no ticks, heartbeats and elections until then, as long as the
@@ -6416,6 +6451,18 @@ pub struct Sleep {
     pub term: u64,
     #[prost(uint64, tag = "2")]
     pub last: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SleepingGroups {
+    #[prost(message, repeated, tag = "1")]
+    pub groups: ::prost::alloc::vec::Vec<SleepingGroup>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SleepingGroup {
+    #[prost(uint64, tag = "1")]
+    pub group: u64,
+    #[prost(uint64, tag = "2")]
+    pub term: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Vote {

@@ -1,5 +1,6 @@
 //! `load compare applications`: what many applications cost as data. One node is filled in steps. After each it is
-//! searched, listed, killed and started, and a new cluster is founded from its backup.
+//! searched, listed, killed and started, and a new cluster is founded from its backup. Numbers that would take hours to register are
+//! reached by copies in the last backup.
 
 use std::cell::Cell;
 use std::ops::Range;
@@ -8,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
 
-use super::{FILLING, OWNER, RIGHT, create_owner, create_resource, exchange, listing, post};
+use super::{FILLING, OWNER, RIGHT, copies, create_owner, create_resource, exchange, listing, post};
 use crate::binaries;
 use crate::body;
 use crate::cluster::{Cluster, Config, is_ready};
@@ -24,17 +25,14 @@ const READY_WITHIN: Duration = Duration::from_secs(1_800);
 ///
 /// # Errors
 /// The reason why an application could not be created, or an unexpected response.
-pub async fn run(folder: &Path, sizes: &[u64], shards: u64) -> Result<(), String> {
+pub async fn run(folder: &Path, sizes: &[u64], copied: Option<u64>, shards: u64) -> Result<(), String> {
     if !sizes.is_sorted() || sizes.first().is_none_or(|first| *first < HITS) {
         return Err(format!("numbers of applications must grow, from at least {HITS}"));
     }
-    let prepare = |name: &str, restore: Option<PathBuf>| {
-        let folder = Some(folder.join(name));
-        let log = "warn".to_owned();
-        let config = Config { nodes: 1, edges: 1, shards, folder, restore, log, ..Config::default() };
-        Cluster::prepare(binaries::build(), config)
-    };
-    let mut cluster = prepare("applications", None);
+    if copied.is_some_and(|size| sizes.last().is_some_and(|last| *last <= HITS || size < *last)) {
+        return Err(format!("--copied needs more than {HITS} applications, and adds to them"));
+    }
+    let mut cluster = prepare(folder.join("applications"), shards, None);
     start(&mut cluster).await?;
     let edge = cluster.edges().swap_remove(0);
     create_owner(&edge).await?;
@@ -57,20 +55,49 @@ pub async fn run(folder: &Path, sizes: &[u64], shards: u64) -> Result<(), String
         println!("discovery of {HITS}: median {:.2?}", median_discovery(&edge).await?);
         println!("{}", listing::measure(&cluster, &edge, "/m2m/applications").await?);
 
-        cluster.kill_all();
-        println!("start after a kill: {:.2?}", start(&mut cluster).await?);
-        check(&edge, size).await?;
-
         let backup = folder.join(format!("backup-{size}"));
-        let begin = Instant::now();
-        cluster.ctl(&["backup", &backup.display().to_string()], 0).await?;
-        println!("backup: {:.2?}, {} MiB", begin.elapsed(), bytes_below(&backup) >> 20);
-
-        let mut restored = prepare(&format!("restored-{size}"), Some(backup));
-        println!("founding from the backup: {:.2?}", start(&mut restored).await?);
-        check(&restored.edges()[0], size).await?;
+        restart_and_back_up(&mut cluster, size, &backup).await?;
+        found(folder.join(format!("restored-{size}")), shards, backup, size).await?;
     }
+    drop(cluster);
+    let Some(size) = copied else { return Ok(()) };
+
+    println!("\n{size} applications, most of them copied, in {shards} shards on one node");
+    let backup = folder.join("copies");
+    let original = folder.join(format!("backup-{filled}"));
+    copies::write(&original, &backup, filled - 1, filled..size).await.map_err(|error| error.to_string())?;
+    let mut cluster = found(folder.join("copied"), shards, backup.clone(), size).await?;
+    // The disk need not hold two backups.
+    std::fs::remove_dir_all(&backup).map_err(text)?;
+    let memory = resident_bytes(cluster.node_pids()[0]).map_err(text)?;
+    println!("memory {} MiB, disk {} MiB", memory >> 20, bytes_below(&cluster.data(0)) >> 20);
+    println!("discovery of {HITS}: median {:.2?}", median_discovery(&cluster.edges()[0]).await?);
+    restart_and_back_up(&mut cluster, size, &backup).await
+}
+
+fn prepare(folder: PathBuf, shards: u64, restore: Option<PathBuf>) -> Cluster {
+    let log = "warn".to_owned();
+    let config =
+        Config { nodes: 1, edges: 1, shards, folder: Some(folder), restore, log, ..Config::default() };
+    Cluster::prepare(binaries::build(), config)
+}
+
+async fn restart_and_back_up(cluster: &mut Cluster, size: u64, backup: &Path) -> Result<(), String> {
+    cluster.kill_all();
+    println!("start after a kill: {:.2?}", start(cluster).await?);
+    check(&cluster.edges()[0], size).await?;
+
+    let begin = Instant::now();
+    cluster.ctl(&["backup", &backup.display().to_string()], 0).await?;
+    println!("backup: {:.2?}, {} MiB", begin.elapsed(), bytes_below(backup) >> 20);
     Ok(())
+}
+
+async fn found(folder: PathBuf, shards: u64, backup: PathBuf, size: u64) -> Result<Cluster, String> {
+    let mut cluster = prepare(folder, shards, Some(backup));
+    println!("founding from the backup: {:.2?}", start(&mut cluster).await?);
+    check(&cluster.edges()[0], size).await?;
+    Ok(cluster)
 }
 
 /// Starts the node and the edge, and returns the time until both are ready.
@@ -107,7 +134,7 @@ fn registration(host: &str, n: u64) -> String {
     let end = "</m2m:application>";
     let strings =
         format!("<m2m:searchStrings><m2m:searchString>{term}</m2m:searchString></m2m:searchStrings>");
-    let xml = body::application(&format!("meter{n}"), Some(RIGHT)).replace(end, &format!("{strings}{end}"));
+    let xml = body::application(&copies::name(n), Some(RIGHT)).replace(end, &format!("{strings}{end}"));
     post(host, "/m2m/applications", &xml)
 }
 
@@ -125,7 +152,7 @@ async fn median_discovery(edge: &str) -> Result<Duration, String> {
 /// Checks that the first applications are found, and that the last one is there.
 async fn check(edge: &str, size: u64) -> Result<(), String> {
     discover(edge).await?;
-    get(edge, &format!("/m2m/applications/meter{}", size - 1), "searchString").await
+    get(edge, &format!("/m2m/applications/{}", copies::name(size - 1)), "searchString").await
 }
 
 async fn discover(edge: &str) -> Result<(), String> {

@@ -3,9 +3,11 @@
 mod all_shards;
 mod channels;
 mod devices;
+mod nodes;
 mod resources;
 mod state;
 
+pub use nodes::ShardPlace;
 pub(crate) use state::ClientState;
 
 use crate::{

@@ -38,7 +38,7 @@ mod renamed;
 mod transport;
 
 pub use admission::{AdmissionLimiter, Capacity, Permit};
-pub use client::{AdmissionRefusals, Client};
+pub use client::{AdmissionRefusals, Client, ShardPlace};
 pub use config::{Config, ConfigError};
 pub use error::RequestError;
 pub use map::{Map, Member};

@@ -9,6 +9,7 @@ mod listing;
 pub mod members;
 mod readings;
 mod references;
+mod root_members;
 
 use crate::{
     Body, Path, Refusal, Representation, RequestPrimitive, ResourceType, ResponsePrimitive, Scl, StatusCode,
@@ -16,16 +17,15 @@ use crate::{
     admit::{Admission, Target},
     conditions,
     filter::FilterCriteria,
-    key::{Key, Range},
     onem2m::view,
     onem2m_request::Purpose,
     primitive::{Conditions, ListPlace, Listing},
-    record::{Instance, InstancesState, Record},
+    record::{Instance, InstancesState},
     represent::{self, Accessor, part},
-    tree::{Member, Members, Tree},
-    value::{Content, ContentForm, NamedReference},
+    tree::{Members, Tree},
+    value::{Content, ContentForm},
 };
-use std::{borrow::Cow, ops::ControlFlow};
+use std::borrow::Cow;
 
 pub use arrivals::{ArrivalsPage, Beginning, ContainersPage, arrivals, containers_with, time_of_last};
 pub use device::{
@@ -36,6 +36,7 @@ pub use discover::{Candidate, Cursor, Match, Page, Search, discover};
 pub use listing::{LISTED_BYTES_MAX, LISTED_INSTANCES_MAX, VISITED_INSTANCES_MAX};
 pub use readings::{READINGS_INSTANCES_MAX, READINGS_OCTETS_MAX};
 pub use references::resolve_references;
+pub use root_members::{list_members, list_members_of_type};
 
 /// Answers an authorised RETRIEVE from this shard's state. For root collections the answer only contains this shard's
 /// members; `members` joins the parts. A discovery is only validated here, because its results are in all shards
@@ -127,47 +128,6 @@ pub fn shown(representation: Option<Representation>) -> ResponsePrimitive {
         Some(body) => ResponsePrimitive { body, ..ResponsePrimitive::status(StatusCode::Ok) },
         None => Refusal::not_found().into(),
     }
-}
-
-/// Lists the members of a root collection in this shard by name, from `after` (exclusive), at most `limit`.
-pub fn list_members<V: TreeView>(
-    view: &V,
-    scl: &Scl,
-    collection: &str,
-    after: Option<&str>,
-    limit: usize,
-) -> Result<Vec<Member>, V::Error> {
-    let mut names = Vec::new();
-    let mut corrupt = None;
-    if limit == 0 {
-        return Ok(Vec::new());
-    }
-    view.scan(&Range::listed(collection, after), false, &mut |key, record| {
-        match (Key::name(key), record) {
-            (Some(name), Record::Listed { .. }) => names.push(name.to_owned()),
-            _ => {
-                corrupt = Some(view.corrupt(key));
-                return ControlFlow::Break(());
-            }
-        }
-        if names.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-    })?;
-    if let Some(corrupt) = corrupt {
-        return Err(corrupt);
-    }
-
-    let tree = Tree::new(view, scl);
-    let mut members = Vec::with_capacity(names.len());
-    for name in names {
-        let path = Path::scl_base().child(collection).child(name.as_str());
-        // Every listed member exists, because both records are written by the same command.
-        let Some(resource) = tree.resource(&path)? else {
-            return Err(view.corrupt(&Key::listed(collection, &name).bytes));
-        };
-        let reference = NamedReference { id: name, uri: scl.address(&path) };
-        members.push((resource.representation.resource_type, reference));
-    }
-    Ok(members)
 }
 
 /// Builds the answer to a discovery.

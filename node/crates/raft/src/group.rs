@@ -9,13 +9,12 @@ use std::time::Duration;
 use banyan_model::placement::NodeId;
 use banyan_proto::{release::Feature, v1};
 use banyan_storage::GroupId;
-use banyan_storage::planted::{self, Bug};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, Fatal, InitializeError, RaftError};
-use openraft::{ChangeMembers, Instant, ReadPolicy};
+use openraft::{ChangeMembers, Instant};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::AbortHandle;
 
@@ -26,7 +25,7 @@ use crate::serve::Server;
 use crate::shared::ReplicaContext;
 use crate::snapshot::{Content, Copy};
 use crate::types::{Command, LogId, Types};
-use crate::{ChangeError, Config, CopyError, Links, NotLeader, ProposeError, task};
+use crate::{ChangeError, Config, CopyError, Links, ProposeError, task};
 
 pub(crate) type Raft = openraft::Raft<Types, Machine>;
 
@@ -251,53 +250,6 @@ impl Group {
         // responder is dropped with the message, and that answers the proposal.
         let enqueue = tokio::task::unconstrained(raft.client_write_ff(command, Some(answer)));
         let _ = enqueue.now_or_never();
-    }
-
-    /// Returns Ok while local reads are linearizable: this replica is leader, its lease is valid, and the first entry
-    /// of its term is applied.
-    ///
-    /// This assumes that the clocks of two nodes advance at rates that differ by less than a tenth. A sleeping leader
-    /// cannot serve reads; this call wakes it, and [`Group::wake`] waits until it can.
-    ///
-    /// # Errors
-    /// [`NotLeader`] with the leader, if it is known.
-    pub fn serves_reads(&self) -> Result<(), NotLeader> {
-        let Inner { raft, shared, config, hibernation, .. } = &*self.inner;
-        let leader = raft.as_leader().map_err(|forward| NotLeader { leader: forward.leader_id })?;
-        hibernation.used();
-        // A follower counts the lease from the time at which it heard from the leader, the leader from the time at
-        // which it sent. The leader's lease therefore ends first. It is reduced by a tenth, because clocks may run at
-        // different rates.
-        let lease = config.election_timeout_max * 9 / 10;
-        let acked = || {
-            planted::has(Bug::SkipsLeaseCheck)
-                || leader.last_quorum_acked().is_some_and(|acked| acked.elapsed() < lease)
-        };
-        let holds = (shared.alone.load(Ordering::Acquire) || acked())
-            && shared.applied_term() == leader.term()
-            // The next leader is elected with this leader's consent, regardless of the lease.
-            && !shared.leaving.load(Ordering::Acquire)
-            // A leader that is no longer a member also transfers leadership, by itself.
-            && shared.voter.load(Ordering::Acquire)
-            && shared.stopped().is_none();
-        if holds { Ok(()) } else { Err(NotLeader { leader: Some(shared.node) }) }
-    }
-
-    /// Asks a majority whether this node still leads. Returns once it said so after the call: a read that follows is
-    /// linearizable whatever the clocks do, even on a machine that was frozen meanwhile.
-    ///
-    /// # Errors
-    /// [`NotLeader`], also where no majority answers within the lease.
-    pub async fn confirm_leadership(&self) -> Result<(), NotLeader> {
-        let Inner { raft, shared, .. } = &*self.inner;
-        self.wake().await;
-        match raft.ensure_linearizable(ReadPolicy::ReadIndex).await {
-            Ok(_) => self.serves_reads(),
-            Err(error) => {
-                tracing::debug!(group = shared.group.0, %error, "leadership not confirmed");
-                Err(NotLeader { leader: self.leader().filter(|leader| *leader != shared.node) })
-            }
-        }
     }
 
     /// Returns a copy of the state at one entry. Like a snapshot for a follower it is made while writes continue, at a

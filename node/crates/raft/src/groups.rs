@@ -34,8 +34,8 @@ use crate::{Config, Group, Links, Replica, StartError, task};
 pub struct Groups {
     node: NodeId,
     store: Store,
-    links: Arc<Links>,
-    config: Arc<Config>,
+    pub(crate) links: Arc<Links>,
+    pub(crate) config: Arc<Config>,
     snapshot_permits: Arc<Semaphore>,
     runtime: Handle,
     groups: RwLock<BTreeMap<GroupId, ReplicaSlot>>,
@@ -470,6 +470,10 @@ fn empty(dir: &Path) -> io::Result<()> {
 
 impl RequestHandler for Groups {
     fn request(&self, connection: &Arc<Connection>, group: GroupId, correlation: u64, body: Body) {
+        if let Body::Sleeping(question) = body {
+            let answer = self.sleeping_under(connection.peer, question);
+            return connection.reply(group, correlation, Body::Sleeping(answer));
+        }
         match self.get(group) {
             Some(group) => group.inner.server.request(connection, correlation, body),
             None if matches!(body, Body::End(_)) => {}

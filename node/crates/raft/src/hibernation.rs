@@ -6,8 +6,8 @@
 //! wakes it, and it wakes the others. A change of members, the end of a link, and a peer that is silent for an election
 //! time-out also wake a group.
 //!
-//! Safety does not depend on this module. A sleeping leader has no lease: requests wait until a majority has answered
-//! its first heartbeat. The lease that a follower promised ends during its sleep, so if the leader is gone, the
+//! A sleeping leader has no lease: requests wait until a majority has answered its first heartbeat, or has said that it
+//! still sleeps (`reads.rs`). The lease that a follower promised ends during its sleep, so if the leader is gone, the
 //! follower campaigns without waiting. The module takes care not to depose a leader that is only asleep: a sleeping
 //! replica that is asked for its vote refuses it, wakes, and gives its leader the time of one lease to show that it is
 //! alive.

@@ -111,6 +111,7 @@ impl Server {
             | Body::SnapshotReply(_)
             | Body::TransferReply(_)
             | Body::Refused(_) => self.refuse(connection, correlation, "an answer is not a request"),
+            Body::Sleeping(_) => self.refuse(connection, correlation, "a question to a node, not to a group"),
         }
     }
 

@@ -46,7 +46,7 @@ pub(crate) async fn run(shard: Arc<Inner>) {
 }
 
 async fn expire(shard: &Arc<Inner>) -> bool {
-    let handle = ShardHandle { inner: shard.clone() };
+    let handle = ShardHandle { inner: shard.clone(), is_confirmed: false };
     let outcome = tokio::time::timeout(OUTCOME_MAX, handle.operate(Operation::Expire)).await;
     match outcome {
         Ok(Ok(_)) => true,

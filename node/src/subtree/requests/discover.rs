@@ -42,7 +42,7 @@ impl ShardHandle {
             .map(|filter| if filter.is_discovery { Flag::Discover } else { Flag::Read });
         for _ in 0..STEPS_MAX {
             let scl = &self.inner.scl;
-            let page = self.inner.read(|view| query::discover(view, scl, search, next.take(), VISITS_MAX))?;
+            let page = self.read(|view| query::discover(view, scl, search, next.take(), VISITS_MAX))?;
             uris.extend(self.visible((entity, needed), page.candidates, deadline).await?);
             next = page.next;
             if next.is_none() || uris.len() >= limit {
@@ -65,7 +65,7 @@ impl ShardHandle {
         while !candidates.is_empty() {
             let mut undecided = Vec::new();
             let mut missing = HashSet::<Source>::new();
-            self.inner.read(|view| {
+            self.read(|view| {
                 for candidate in candidates.drain(..) {
                     match authorise::sight(&self.inner, view, &candidate.governing, requester, &leases)? {
                         Sight::Visible => uris.push(candidate.uri),

@@ -200,7 +200,17 @@ impl ShardHandle {
         after: Option<&str>,
         limit: usize,
     ) -> Result<Vec<(ResourceType, NamedReference)>, ShardError> {
-        self.inner.read(|view| query::list_members(view, &self.inner.scl, collection, after, limit))
+        self.read(|view| query::list_members(view, &self.inner.scl, collection, after, limit))
+    }
+
+    /// Like [`ShardHandle::members`] from the first name on; members of other types may be left out.
+    pub(crate) fn members_of_type(
+        &self,
+        collection: &str,
+        member_type: ResourceType,
+        limit: usize,
+    ) -> Result<Vec<(ResourceType, NamedReference)>, ShardError> {
+        self.read(|view| query::list_members_of_type(view, &self.inner.scl, collection, member_type, limit))
     }
 
     /// Returns the route to a resource of another SCL, if that SCL's scl is in this shard, otherwise through the scl
@@ -211,7 +221,7 @@ impl ShardHandle {
     pub fn route(&self, uri: &str, others_by: Option<&str>) -> Result<Option<Route>, ShardError> {
         // If another shard of this node has the scl, its record is in the same store, but this shard must not read it.
         let is_here = |id: &str| self.inner.owns(&scl_path(id));
-        self.inner.read(|view| {
+        self.read(|view| {
             let tree = Tree::new(view, &self.inner.scl);
             let own_route = match route::id(uri) {
                 Some(id) if !is_here(&id) => None,
@@ -229,7 +239,7 @@ impl ShardHandle {
     /// # Errors
     /// [`ShardError`]; only the leader answers.
     pub fn linked(&self, link: &str, max: usize) -> Result<Vec<NamedReference>, ShardError> {
-        self.inner.read(|view| route::linked(&Tree::new(view, &self.inner.scl), link, max))
+        self.read(|view| route::linked(&Tree::new(view, &self.inner.scl), link, max))
     }
 
     /// Returns the SCLs in this shard whose `link` is this URI or is above or below it, at most `max` of each.
@@ -237,7 +247,7 @@ impl ShardHandle {
     /// # Errors
     /// [`ShardError`]; only the leader answers.
     pub fn overlapping(&self, uri: &str, max: usize) -> Result<Vec<NamedReference>, ShardError> {
-        self.inner.read(|view| route::overlapping(&Tree::new(view, &self.inner.scl), uri, max))
+        self.read(|view| route::overlapping(&Tree::new(view, &self.inner.scl), uri, max))
     }
 
     /// Returns the SCLs that were entered into the index of links at, above or below this URI, at most `max`. The place of its
@@ -252,6 +262,20 @@ impl ShardHandle {
     /// Returns true if the slot of this subtree belongs to this shard.
     pub fn owns(&self, subtree: &SubtreeRoot) -> bool {
         self.inner.owns_slot(subtree.slot())
+    }
+
+    /// Reads the state for a question to all shards.
+    pub(super) fn read<T>(
+        &self,
+        work: impl FnOnce(&View<'_>) -> Result<T, ViewError>,
+    ) -> Result<T, ShardError> {
+        if !self.is_confirmed {
+            return self.inner.read(work);
+        }
+        if self.inner.owned_slots.now().closed_since.is_some() {
+            return Err(ShardError::NotLeader { leader: None });
+        }
+        self.inner.report(work)
     }
 
     pub(crate) async fn lease(

@@ -1,6 +1,6 @@
 //! Questions to every shard: SCLs, and routes to them.
 
-use super::{BUSY_RETRY_AFTER, Client, unexpected};
+use super::{Client, unexpected};
 use crate::{
     RequestError,
     request::{self, QuestionTarget},
@@ -16,13 +16,13 @@ use banyan_model::{
 };
 use banyan_proto::{
     convert,
-    v1::{self, answer},
+    v1::{self, answer, internal::Kind},
 };
-use futures_util::{Stream, StreamExt, stream};
-use std::{collections::BTreeSet, pin::pin};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use std::collections::BTreeSet;
 use tokio::time::Instant;
 
-/// Maximum number of shards that one request asks at the same time.
+/// Maximum number of nodes or shards that one request asks at the same time.
 const OF_ALL_AT_ONCE: usize = 256;
 
 impl Client {
@@ -44,24 +44,16 @@ impl Client {
         }
     }
 
-    /// Asks each of these shards, a limited number at a time.
-    fn ask_each(
+    /// Returns the answers of all shards to a question other than a discovery.
+    async fn ask_all_shards(
         &self,
-        shards: Vec<Extent>,
-        question: impl Fn() -> v1::internal::Kind,
+        question: &Kind,
         deadline: Instant,
-    ) -> impl Stream<Item = Result<answer::What, RequestError>> {
-        let answers = stream::iter(shards).map(move |shard| {
-            let kind = question();
-            async move {
-                let permit = tokio::time::timeout_at(deadline, self.inner.shared.all_shards.acquire()).await;
-                let Ok(Ok(_permit)) = permit else {
-                    return Err(RequestError::Busy { retry_after: BUSY_RETRY_AFTER });
-                };
-                self.internal(QuestionTarget::Shard(shard), kind, deadline).await
-            }
-        });
-        answers.buffer_unordered(OF_ALL_AT_ONCE)
+    ) -> Result<Vec<answer::What>, RequestError> {
+        let ask = |shards: Vec<Extent>| {
+            self.ask_shards(question, shards.into_iter().map(Into::into).collect(), OF_ALL_AT_ONCE, deadline)
+        };
+        Ok(self.of_all(ask).await?.into_iter().map(|(_, answer)| answer).collect())
     }
 
     /// Returns the route to a resource of another SCL. `uri` is absolute and without a query, or a path that begins
@@ -90,7 +82,7 @@ impl Client {
         }
         let routed = match best {
             Some(best) => Some(best),
-            None => self.of_all(|shards| self.route_of(uri, shards, deadline)).await?,
+            None => self.route_of_any(uri, deadline).await?,
         };
         if let Some(routed) = &routed {
             known_scls.learn(uri, routed);
@@ -106,7 +98,7 @@ impl Client {
         deadline: Instant,
     ) -> Result<Option<v1::Routed>, RequestError> {
         let target = QuestionTarget::Slot(scl.slot());
-        match self.internal(target, v1::internal::Kind::Route(uri.to_owned()), deadline).await? {
+        match self.internal(target, Kind::Route(uri.to_owned()), deadline).await? {
             answer::What::Routed(routed) => {
                 Ok(Some(routed).filter(|routed| routed.by_link && routed.matched > 0))
             }
@@ -130,7 +122,7 @@ impl Client {
     /// others.
     async fn links(&self, uri: &str, deadline: Instant) -> Result<Option<Vec<NamedReference>>, RequestError> {
         let target = QuestionTarget::Slot(links::place(uri).slot());
-        match self.internal(target, v1::internal::Kind::Links(uri.to_owned()), deadline).await {
+        match self.internal(target, Kind::Links(uri.to_owned()), deadline).await {
             Ok(answer::What::Links(v1::Links { members, is_complete: true })) => {
                 let members = convert::members(v1::Members { members })?;
                 Ok(Some(members.into_iter().map(|(_, scl)| scl).collect()))
@@ -142,17 +134,10 @@ impl Client {
         }
     }
 
-    async fn route_of(
-        &self,
-        uri: &str,
-        shards: Vec<Extent>,
-        deadline: Instant,
-    ) -> Result<Option<v1::Routed>, RequestError> {
-        let question = || v1::internal::Kind::Route(uri.to_owned());
-        let mut answers = pin!(self.ask_each(shards, question, deadline));
+    async fn route_of_any(&self, uri: &str, deadline: Instant) -> Result<Option<v1::Routed>, RequestError> {
         let mut best: Option<v1::Routed> = None;
-        while let Some(answer) = answers.next().await {
-            match answer? {
+        for answer in self.ask_all_shards(&Kind::Route(uri.to_owned()), deadline).await? {
+            match answer {
                 answer::What::Routed(routed) => {
                     if routed.matched > 0 && best.as_ref().is_none_or(|best| claim(&routed) > claim(best)) {
                         best = Some(routed);
@@ -169,7 +154,7 @@ impl Client {
     /// # Errors
     /// [`RequestError`].
     pub async fn linked(&self, link: &str, deadline: Instant) -> Result<Vec<NamedReference>, RequestError> {
-        self.scls(link, || v1::internal::Kind::Linked(link.to_owned()), deadline).await
+        self.scls(link, Kind::Linked(link.to_owned()), deadline).await
     }
 
     /// Returns the SCLs whose `link` is this URI or above or below it.
@@ -181,14 +166,14 @@ impl Client {
         uri: &str,
         deadline: Instant,
     ) -> Result<Vec<NamedReference>, RequestError> {
-        self.scls(uri, || v1::internal::Kind::Overlapping(uri.to_owned()), deadline).await
+        self.scls(uri, Kind::Overlapping(uri.to_owned()), deadline).await
     }
 
     /// Asks the shards of the SCLs that the index has for this URI, or all shards if it may not have all.
     async fn scls(
         &self,
         uri: &str,
-        question: impl Fn() -> v1::internal::Kind,
+        question: Kind,
         deadline: Instant,
     ) -> Result<Vec<NamedReference>, RequestError> {
         // Without a map no shard would be asked and the result would be empty.
@@ -197,34 +182,33 @@ impl Client {
             return Err(why);
         }
         let Some(entries) = self.links(uri, deadline).await? else {
-            return self.of_all(|shards| self.scls_of(&question, shards, deadline)).await;
+            return joined(self.ask_all_shards(&question, deadline).await?);
         };
         let places: BTreeSet<Slot> = entries.iter().map(|entry| scl_path(&entry.id).slot()).collect();
-        let answers = stream::iter(places).map(|place| {
-            let kind = question();
-            async move { self.internal(QuestionTarget::Slot(place), kind, deadline).await }
-        });
-        joined(answers.buffer_unordered(OF_ALL_AT_ONCE)).await
+        let answers = stream::iter(places)
+            .map(|place| self.internal(QuestionTarget::Slot(place), question.clone(), deadline));
+        joined(answers.buffer_unordered(OF_ALL_AT_ONCE).try_collect().await?)
     }
 
-    async fn scls_of(
+    /// Returns the registered SCLs in the order of their ids: the first `limit` of each shard.
+    ///
+    /// # Errors
+    /// [`RequestError`].
+    pub async fn registered(
         &self,
-        question: &impl Fn() -> v1::internal::Kind,
-        shards: Vec<Extent>,
+        limit: u32,
         deadline: Instant,
     ) -> Result<Vec<NamedReference>, RequestError> {
-        joined(self.ask_each(shards, question, deadline)).await
+        let list = v1::ListMembers { collection: "scls".to_owned(), limit, ..v1::ListMembers::default() };
+        joined(self.ask_all_shards(&Kind::ListMembers(list), deadline).await?)
     }
 }
 
 /// Returns the SCLs in all answers, each once.
-async fn joined(
-    answers: impl Stream<Item = Result<answer::What, RequestError>>,
-) -> Result<Vec<NamedReference>, RequestError> {
-    let mut answers = pin!(answers);
+fn joined(answers: Vec<answer::What>) -> Result<Vec<NamedReference>, RequestError> {
     let mut scls: Vec<NamedReference> = Vec::new();
-    while let Some(answer) = answers.next().await {
-        match answer? {
+    for answer in answers {
+        match answer {
             answer::What::Members(members) => {
                 scls.extend(convert::members(members)?.into_iter().map(|(_, scl)| scl));
             }

@@ -34,8 +34,8 @@ impl Client {
         limit: u32,
         deadline: Instant,
     ) -> Result<Vec<(ResourceType, NamedReference)>, RequestError> {
-        let list =
-            v1::ListMembers { collection: collection.to_owned(), after: after.map(str::to_owned), limit };
+        let after = after.map(str::to_owned);
+        let list = v1::ListMembers { collection: collection.to_owned(), after, limit, r#type: None };
         match self
             .internal(QuestionTarget::Shard(shard), v1::internal::Kind::ListMembers(list), deadline)
             .await?

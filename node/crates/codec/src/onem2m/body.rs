@@ -8,6 +8,7 @@ use super::{
 };
 use banyan_model::{
     Refusal, Representation, ResourceType, StatusCode, Value,
+    onem2m::id::{NAME_RULE, is_name},
     onem2m::{
         event, extra,
         filter::parse_time,
@@ -318,10 +319,8 @@ pub(super) fn parsed(name: &str, raw: &RawValue) -> Result<Json, Refusal> {
 }
 
 fn check_name(name: &str) -> Result<(), Refusal> {
-    let is_name = name.starts_with(|c: char| c.is_ascii_alphanumeric())
-        && name.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c));
-    if !is_name {
-        Err(Refusal::attribute("rn", "begins with a letter or digit, and has only these and - . _"))
+    if !is_name(name) {
+        Err(Refusal::attribute("rn", NAME_RULE))
     } else if name.len() > SEGMENT_BYTES_MAX {
         Err(Refusal::attribute("rn", format_args!("has more than {SEGMENT_BYTES_MAX} characters")))
     } else if RESERVED.contains(&name) {

@@ -2,6 +2,7 @@
 
 use super::{Config, ConfigError};
 use banyan_model::onem2m::id::{self, CseNames};
+use banyan_model::onem2m::id::{NAME_RULE, is_name};
 use documented::DocumentedFields;
 use serde::{Deserialize, Serialize};
 
@@ -35,13 +36,8 @@ impl OneM2m {
     pub(super) fn check(&self, config: &Config) -> Result<(), ConfigError> {
         let CseNames { name, id } = self.names();
         for (setting, name) in [("onem2m.name", name), ("onem2m.id", id)] {
-            let is_name = name.starts_with(|c: char| c.is_ascii_alphanumeric())
-                && name.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c));
-            if !is_name {
-                return Err(ConfigError::Setting {
-                    setting,
-                    why: "begins with a letter or digit, and has only these and - . _",
-                });
+            if !is_name(&name) {
+                return Err(ConfigError::Setting { setting, why: NAME_RULE });
             }
             if name.contains('.') && id::path_of(&name).is_some() {
                 return Err(ConfigError::Setting { setting, why: "has the form of a resource-ID" });

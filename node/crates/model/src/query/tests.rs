@@ -3,8 +3,11 @@ use crate::outbox::Notification;
 use crate::{
     Method, admit,
     fixture::{self, path, put, scl},
+    key::{Key, Term},
     memory::Memory,
-    record,
+    record::{self, Record},
+    tree::Member,
+    value::NamedReference,
 };
 
 const C: &str = "applications/a/containers/c";
@@ -388,4 +391,27 @@ fn a_collection_of_a_hundred_thousand_is_listed_in_pages_and_told_without_its_me
     assert!(
         matches!(whole.get("containerCollection"), Some(Value::References(listed)) if listed.len() == 100)
     );
+}
+
+#[test]
+fn announcements_among_the_members_of_a_root_collection_are_found_by_their_type() {
+    let mut memory = Memory::default();
+    for (at, of) in [
+        ("containers/plain", ResourceType::Container),
+        ("containers/z", ResourceType::ContainerAnnc),
+        ("containers/b", ResourceType::ContainerAnnc),
+        ("containers/m", ResourceType::ContainerAnnc),
+        ("scls/gateway/containers/one", ResourceType::ContainerAnnc),
+        ("scls/gateway/containers/two", ResourceType::ContainerAnnc),
+    ] {
+        put(&mut memory, at, of, &[]);
+        memory.records.insert(Key::index(Term::Type(of), &path(at)), Record::Pointer(0));
+    }
+    let names = |member_type, limit| {
+        let members = list_members_of_type(&memory, &scl(), "containers", member_type, limit).unwrap();
+        members.into_iter().map(|(_, member)| member.id).collect::<Vec<_>>()
+    };
+    assert_eq!(names(ResourceType::ContainerAnnc, 10), ["b", "m", "z"]);
+    assert_eq!(names(ResourceType::ContainerAnnc, 2), ["b", "m"]);
+    assert_eq!(names(ResourceType::LocationContainerAnnc, 10), [""; 0]);
 }

@@ -16,6 +16,7 @@ struct State {
     /// Tasks to be woken when the pause ends.
     waiting: Vec<Waker>,
     seed: u64,
+    steps: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -36,6 +37,7 @@ impl SimulatedNode {
             condition: Condition::Running,
             waiting: Vec::new(),
             seed,
+            steps: 0,
         })))
     }
 
@@ -73,6 +75,11 @@ impl SimulatedNode {
     /// Returns true if it was killed.
     pub fn is_gone(&self) -> bool {
         self.0.lock().condition == Condition::Gone
+    }
+
+    /// Returns the number of times that its tasks have run since the last call.
+    pub fn take_steps(&self) -> u64 {
+        std::mem::take(&mut self.0.lock().steps)
     }
 
     /// Waits until the node is not paused. Returns false if it is gone.
@@ -143,7 +150,7 @@ impl<F: Future> Future for MemberTask<F> {
         {
             let mut state = self.member.0.lock();
             match state.condition {
-                Condition::Running => {}
+                Condition::Running => state.steps += 1,
                 Condition::Gone => return Poll::Pending,
                 Condition::Paused => {
                     state.waiting.push(cx.waker().clone());

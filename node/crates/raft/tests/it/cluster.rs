@@ -53,6 +53,8 @@ pub(crate) struct Tap {
     pub(crate) messages: AtomicUsize,
     /// A node whose messages are lost, although its links are up.
     pub(crate) mute: AtomicU64,
+    /// A node that gets nothing but signs of life and the answers to its questions.
+    pub(crate) signs_of_life_only: AtomicU64,
     /// A node that takes [`SLOWLY`] for each append, but answers.
     pub(crate) slow: AtomicU64,
     /// If true, a node that gets a copy neither receives nor answers anything for [`INSTALLS`] at its end.
@@ -177,8 +179,8 @@ impl Cluster {
         let at_a = self.nodes[&a].links.attach(b);
         let at_b = self.nodes[&b].links.attach(a);
         let wires = [
-            pump(a, at_a.outgoing, at_b.incoming, self.tap.clone()),
-            pump(b, at_b.outgoing, at_a.incoming, self.tap.clone()),
+            pump((a, b), at_a.outgoing, at_b.incoming, self.tap.clone()),
+            pump((b, a), at_b.outgoing, at_a.incoming, self.tap.clone()),
         ];
         self.wires.insert((a, b), wires);
     }
@@ -243,11 +245,19 @@ impl Cluster {
     }
 }
 
-fn pump(from: NodeId, mut outgoing: FrameStream, incoming: FrameSink, tap: Arc<Tap>) -> JoinHandle<()> {
+fn pump(
+    (from, to): (NodeId, NodeId),
+    mut outgoing: FrameStream,
+    incoming: FrameSink,
+    tap: Arc<Tap>,
+) -> JoinHandle<()> {
     tokio::spawn(async move {
-        while let Some(frame) = outgoing.next().await {
+        while let Some(mut frame) = outgoing.next().await {
             if tap.mute.load(Ordering::Relaxed) == from.0 {
                 continue;
+            }
+            if tap.signs_of_life_only.load(Ordering::Relaxed) == to.0 {
+                frame.messages.retain(|message| message.reply);
             }
             tap.messages.fetch_add(frame.messages.len(), Ordering::Relaxed);
             if tap.slow.load(Ordering::Relaxed) == from.0 {

@@ -5,7 +5,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use banyan_model::placement::NodeId;
-use banyan_raft::Config;
+use banyan_proto::release::Feature;
+use banyan_raft::{Config, NotLeader, ReadProof};
 
 use crate::cluster::{Cluster, propose, until};
 use crate::toy::Command;
@@ -87,6 +88,47 @@ async fn who_waits_for_a_sleeping_leader_is_served_by_it() {
     let awake = cluster.nodes.values().all(|node| !node.group.is_asleep());
     assert!(awake, "the others are told");
     assert_eq!(term_of(&cluster), term, "nobody was elected for that");
+}
+
+/// Returns a sleeping group whose members can be asked whether they sleep, and whose leader's lease is over.
+async fn sleeping_without_a_lease() -> Cluster {
+    let cluster = sleeping().await;
+    let group = &cluster.nodes[&leader_of(&cluster)].group;
+    group.enable(vec![Feature::NodeQuestions.into()]).await.unwrap();
+    all_asleep(&cluster).await;
+    tokio::time::sleep(Duration::from_millis(1_100)).await;
+    cluster
+}
+
+async fn confirm_read(cluster: &Cluster, node: NodeId) -> Result<(), NotLeader> {
+    let node = &cluster.nodes[&node];
+    node.groups.confirm_reads(std::slice::from_ref(&node.group), ReadProof::Lease).await[0]
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_read_is_confirmed_while_all_stay_asleep() {
+    let cluster = sleeping_without_a_lease().await;
+    let leader = leader_of(&cluster);
+    for id in cluster.nodes.keys().copied() {
+        let expected = if id == leader { Ok(()) } else { Err(NotLeader { leader: Some(leader) }) };
+        assert_eq!(confirm_read(&cluster, id).await, expected);
+        assert!(cluster.nodes.values().all(|node| node.group.is_asleep()));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_slept_through_an_election_confirms_no_read() {
+    let cluster = sleeping_without_a_lease().await;
+    let leader = leader_of(&cluster);
+    cluster.tap.signs_of_life_only.store(leader.0, Ordering::Relaxed);
+    let ids: Vec<NodeId> = cluster.nodes.keys().copied().filter(|id| *id != leader).collect();
+    cluster.tap.mute.store(leader.0, Ordering::Relaxed);
+    let next = cluster.leader_among(&ids).await;
+    propose(&cluster.nodes[&next].group, command(2).encode()).await.expect("two of three are left");
+    cluster.tap.mute.store(0, Ordering::Relaxed);
+
+    assert!(cluster.nodes[&leader].group.is_asleep() && cluster.nodes[&leader].group.status().leads);
+    assert!(confirm_read(&cluster, leader).await.is_err());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

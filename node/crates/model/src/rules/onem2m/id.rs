@@ -47,12 +47,21 @@ pub struct CseNames {
     pub id: String,
 }
 
+/// The rule of [`is_name`], for refusals.
+pub const NAME_RULE: &str = "begins with a letter or digit, and has only these and - . _";
+
+/// Returns true if oneM2M allows this text as a name or an id.
+pub fn is_name(text: &str) -> bool {
+    text.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && text.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c))
+}
+
 /// Returns the AE-ID of an application.
 pub fn ae_id(application: &str) -> String {
     let is_own = application.starts_with(['C', 'S'])
         && !application.starts_with(FOREIGN)
         && application != ADMINISTRATOR
-        && application.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c));
+        && is_name(application);
     if is_own { application.to_owned() } else { FOREIGN.chars().chain(escaped(application)).collect() }
 }
 

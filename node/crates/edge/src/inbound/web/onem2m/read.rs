@@ -7,7 +7,7 @@ use super::{
     parameters::Content,
 };
 use banyan_model::{
-    Method, Path, Representation, Timestamp,
+    Method, Path, Refusal, Representation, StatusCode, Timestamp,
     onem2m::{address, extra, id::resource_id, types::Type},
     onem2m_request::Purpose,
     query::Match,
@@ -68,8 +68,10 @@ impl Call {
 
     /// Reads the results of a search, and follows `arp` from each.
     pub(super) async fn matches(&self, discovery: &Representation) -> Result<Matches, Answer> {
-        let all: Vec<Match> =
-            extra::texts(discovery, "discoveryURI").iter().filter_map(|text| Match::parse(text)).collect();
+        let all = extra::texts(discovery, "discoveryURI").iter().map(|text| Match::parse(text));
+        let all: Vec<Match> = all.collect::<Option<_>>().ok_or_else(|| {
+            Refusal::new(StatusCode::InternalServerError, "a node's answer to the search cannot be read")
+        })?;
         let next_offset =
             extra::is_set(discovery, "truncated").then(|| self.parameters.filter.skipped + all.len() + 1);
         if self.parameters.suffix.is_empty() {

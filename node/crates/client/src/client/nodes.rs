@@ -1,0 +1,164 @@
+//! One question to many shards. Each node gets one message for the shards that it leads, and they stay asleep. A shard is
+//! asked by itself only if its leader is not found that way, or while the cluster has nodes of an older release.
+
+use super::{BUSY_RETRY_AFTER, Client};
+use crate::{
+    RequestError,
+    link::Question,
+    map::Map,
+    request::{PATIENCE, QuestionTarget},
+};
+use banyan_model::placement::{Extent, NodeId};
+use banyan_proto::{
+    release::Feature,
+    v1::{self, answer::What, internal::Kind, submission},
+};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use std::collections::BTreeMap;
+use tokio::{sync::SemaphorePermit, time::Instant};
+
+/// Maximum number of shards in one message, which limits the size of its answer.
+const SHARDS_PER_MESSAGE: usize = 512;
+/// Maximum number of shards that one request asks by themselves at the same time.
+const SINGLE_SHARDS_AT_ONCE: usize = 256;
+/// The nodes that were thought to lead are asked, and then those that they name.
+const ROUNDS: usize = 2;
+
+/// A shard, and the place at which a discovery continues in it.
+#[derive(Debug, Clone)]
+pub struct ShardPlace {
+    /// The shard.
+    pub shard: Extent,
+    /// The end of its previous answer.
+    pub from: Option<v1::DiscoveryCursor>,
+}
+
+impl From<Extent> for ShardPlace {
+    fn from(shard: Extent) -> ShardPlace {
+        ShardPlace { shard, from: None }
+    }
+}
+
+impl From<&ShardPlace> for v1::ShardPlace {
+    fn from(place: &ShardPlace) -> v1::ShardPlace {
+        v1::ShardPlace { shard: place.shard.id.0, last_slot: place.shard.last.0, from: place.from.clone() }
+    }
+}
+
+impl Client {
+    /// Asks these shards, at most `nodes_at_once` nodes at a time, and returns their answers in any order. All answer,
+    /// unless it is a discovery: then each node stops at the question's limit, and the remaining shards must be asked again.
+    ///
+    /// # Errors
+    /// [`RequestError`] of the first shard that cannot be asked.
+    pub async fn ask_shards(
+        &self,
+        question: &Kind,
+        mut places: Vec<ShardPlace>,
+        nodes_at_once: usize,
+        deadline: Instant,
+    ) -> Result<Vec<(Extent, What)>, RequestError> {
+        let mut answers = Vec::with_capacity(places.len());
+        for _ in 0..ROUNDS {
+            let map = self.inner.shared.map().filter(|map| Feature::NodeQuestions.is_in(&map.features));
+            let Some(map) = map else { break };
+            let messages = self.messages(&map, &mut places);
+            let mut outcomes = stream::iter(messages)
+                .map(|(node, places)| self.ask_node(node, question, places, deadline))
+                .buffer_unordered(nodes_at_once);
+            while let Some(outcome) = outcomes.try_next().await? {
+                for (place, answer) in outcome {
+                    match answer {
+                        Some(answer) => answers.push((place.shard, answer)),
+                        None => places.push(place),
+                    }
+                }
+            }
+        }
+        let singles = stream::iter(places).map(|place| self.ask_shard(question, place, deadline));
+        let singles: Vec<_> = singles.buffer_unordered(SINGLE_SHARDS_AT_ONCE).try_collect().await?;
+        answers.extend(singles);
+        Ok(answers)
+    }
+
+    /// Groups shards by the nodes that probably lead them. Those without a replica that can be reached stay in `places`.
+    fn messages(&self, map: &Map, places: &mut Vec<ShardPlace>) -> Vec<(NodeId, Vec<ShardPlace>)> {
+        let shared = &self.inner.shared;
+        let mut by_node = BTreeMap::<NodeId, Vec<ShardPlace>>::new();
+        for place in std::mem::take(places) {
+            let replicas = QuestionTarget::Shard(place.shard).shard(map).map(|shard| &shard.replicas);
+            let mut nodes =
+                shared.leader(place.shard.id).into_iter().chain(replicas.into_iter().flatten().copied());
+            match nodes.find(|node| shared.is_up(*node)) {
+                Some(node) => by_node.entry(node).or_default().push(place),
+                None => places.push(place),
+            }
+        }
+        let messages_of = |(node, places): (&NodeId, &Vec<ShardPlace>)| {
+            places.chunks(SHARDS_PER_MESSAGE).map(|chunk| (*node, chunk.to_vec())).collect::<Vec<_>>()
+        };
+        by_node.iter().flat_map(messages_of).collect()
+    }
+
+    /// Returns the shards that the node has dealt with, each with its answer unless another node must be asked.
+    async fn ask_node(
+        &self,
+        node: NodeId,
+        question: &Kind,
+        places: Vec<ShardPlace>,
+        deadline: Instant,
+    ) -> Result<Vec<(ShardPlace, Option<What>)>, RequestError> {
+        let shared = &self.inner.shared;
+        let _permit = self.permit(deadline).await?;
+        let question = v1::NodeQuestion {
+            question: Some(Box::new(v1::Internal { kind: Some(question.clone()) })),
+            shards: places.iter().map(Into::into).collect(),
+        };
+        let what =
+            submission::What::Internal(v1::Internal { kind: Some(Kind::NodeQuestion(Box::new(question))) });
+        let trace = banyan_trace::current();
+        let question = Question { shard: 0, last_slot: 0, deadline, ticket: None, trace, what, bytes: 0 };
+        let answer = async { shared.link(node)?.send(question)?.await };
+        let answers = match tokio::time::timeout_at(deadline.min(Instant::now() + PATIENCE), answer).await {
+            Ok(Some(What::ShardAnswers(v1::ShardAnswers { answers }))) => answers,
+            other => {
+                tracing::debug!(%node, answer = ?other, "a node does not answer for its shards");
+                return Ok(places.into_iter().map(|place| (place, None)).collect());
+            }
+        };
+        let outcome_of = |(place, answer): (ShardPlace, v1::Answer)| match answer.what {
+            Some(What::NotLeader(hint)) => {
+                match hint.leader {
+                    0 => shared.remove_leader(place.shard.id, node),
+                    leader => shared.set_leader(place.shard.id, NodeId(leader)),
+                }
+                (place, None)
+            }
+            // Asked by itself, the shard gets time to recover, and its refusal becomes an error.
+            Some(What::Busy(_) | What::Refused(_) | What::Response(_)) => (place, None),
+            what => (place, what),
+        };
+        Ok(places.into_iter().zip(answers).map(outcome_of).collect())
+    }
+
+    async fn ask_shard(
+        &self,
+        question: &Kind,
+        place: ShardPlace,
+        deadline: Instant,
+    ) -> Result<(Extent, What), RequestError> {
+        let _permit = self.permit(deadline).await?;
+        let mut question = question.clone();
+        if let Kind::Discover(discover) = &mut question {
+            discover.from = place.from;
+        }
+        Ok((place.shard, self.internal(QuestionTarget::Shard(place.shard), question, deadline).await?))
+    }
+
+    async fn permit(&self, deadline: Instant) -> Result<SemaphorePermit<'_>, RequestError> {
+        match tokio::time::timeout_at(deadline, self.inner.shared.all_shards.acquire()).await {
+            Ok(Ok(permit)) => Ok(permit),
+            Ok(Err(_)) | Err(_) => Err(RequestError::Busy { retry_after: BUSY_RETRY_AFTER }),
+        }
+    }
+}

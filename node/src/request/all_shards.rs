@@ -1,0 +1,234 @@
+//! Questions to all shards: how this node asks them, and how it answers for the shards that it leads
+//! (docs/decisions/0081-nodes-answer-for-their-sleeping-shards.md).
+
+use super::{Desk, Kind, ResponsibleShard, internal::routed, pending};
+use crate::{
+    directory::View,
+    subtree::{ShardError, ShardHandle},
+};
+use banyan_client::{RequestError, ShardPlace};
+use banyan_model::{
+    ResourceType, SubtreeRoot,
+    path::Slot,
+    placement::{Extent, ShardId},
+    value::NamedReference,
+};
+use banyan_proto::{
+    convert::{self, ConversionError},
+    v1::{self, answer::What, internal},
+};
+use banyan_raft::ReadProof;
+use futures_util::{StreamExt, future::join, stream};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+/// Maximum number of members in one shard's answer.
+pub(super) const MEMBERS_MAX: usize = 1_000;
+/// Maximum number of addresses in one shard's answer; one step may find as many beyond it.
+const DISCOVERED_MAX: usize = 1_000;
+/// Time after which a node's answer to a discovery is sent as it is; a node that is silent for a second counts as frozen.
+const DISCOVERY_TIME_MAX: Duration = Duration::from_millis(200);
+/// Time after which every node has received a change of the map.
+const HEARD_WITHIN: Duration = Duration::from_millis(300);
+
+impl Desk {
+    /// Sends a query to every shard, and repeats it if a shard was split meanwhile, because a part of its content would
+    /// be missing.
+    pub(super) async fn of_all<T, A>(&self, ask: impl Fn(Vec<Extent>) -> A) -> Result<T, RequestError>
+    where
+        A: Future<Output = Result<T, RequestError>>,
+    {
+        let mut views = self.inner.views.clone();
+        loop {
+            let shards = extents(&views.borrow_and_update());
+            let answer = ask(shards.clone()).await;
+            if answer.is_err() {
+                // The queried shard may have learned of the split before this node.
+                let _ = tokio::time::timeout(HEARD_WITHIN, views.changed()).await;
+            }
+            if extents(&views.borrow()) == shards {
+                return answer;
+            }
+        }
+    }
+
+    /// Like [`Client::ask_shards`](banyan_client::Client::ask_shards); the shards that this node leads need no message.
+    pub(super) async fn ask_shards(
+        &self,
+        question: &internal::Kind,
+        places: Vec<ShardPlace>,
+        deadline: Instant,
+    ) -> Result<Vec<(Extent, What)>, RequestError> {
+        let leads = |place: &ShardPlace| {
+            self.inner
+                .shards
+                .get(place.shard.id)
+                .is_some_and(|shard| shard.group().leadership().borrow().is_me)
+        };
+        let (own_places, other_places): (Vec<_>, Vec<_>) = places.into_iter().partition(leads);
+        let nodes_max = self.inner.config.gather_max;
+        let ask = |places| self.inner.client.ask_shards(question, places, nodes_max, deadline.into());
+        let own_answers = self.answer_shards(question, own_places.iter().map(Into::into).collect(), deadline);
+        let (answers, own_answers) = join(ask(other_places), own_answers).await;
+        let mut answers = answers?;
+        let mut failures = Vec::new();
+        for (place, answer) in own_places.into_iter().zip(own_answers) {
+            match answer {
+                What::Members(_) | What::Discovered(_) => answers.push((place.shard, answer)),
+                _ => failures.push(place),
+            }
+        }
+        answers.extend(ask(failures).await?);
+        Ok(answers)
+    }
+
+    /// Answers another process for the shards that this node leads.
+    pub(super) fn answer_node_question(
+        &self,
+        question: v1::NodeQuestion,
+        deadline: Instant,
+        answer: pending::Answer,
+    ) {
+        let v1::NodeQuestion { question, shards } = question;
+        let Some(question) = question.and_then(|question| question.kind) else {
+            return answer(What::Refused("unknown question".to_owned()));
+        };
+        let Some(ticket) = self.register(SubtreeRoot::SclBase.slot(), deadline, Kind::Read, answer) else {
+            return;
+        };
+        let desk = self.clone();
+        crate::task::spawn(async move {
+            let answers = desk.answer_shards(&question, shards, deadline).await;
+            let answers = answers.into_iter().map(|what| v1::Answer { correlation: 0, what: Some(what) });
+            ticket.answer(What::ShardAnswers(v1::ShardAnswers { answers: answers.collect() }));
+        });
+    }
+
+    /// Returns the answers in the order of the shards: all of them, or for a discovery at least the first.
+    async fn answer_shards(
+        &self,
+        question: &internal::Kind,
+        places: Vec<v1::ShardPlace>,
+        deadline: Instant,
+    ) -> Vec<What> {
+        let start = Instant::now();
+        let replicas: Vec<_> = places.iter().map(|place| self.replica_at(place)).collect();
+        let proof = if self.inner.config.majority_reads { ReadProof::Majority } else { ReadProof::Lease };
+        let handles = replicas.iter().filter_map(|(_, shard)| shard.clone()).collect();
+        let mut confirmations = self.inner.shards.confirmed(handles, proof).await.into_iter();
+        let reads = places.into_iter().zip(replicas).map(move |(place, (responsible, shard))| {
+            let shard = shard.and_then(|_| confirmations.next());
+            async move {
+                let shard = shard.unwrap_or(Err(ShardError::NotLeader { leader: None }));
+                let answer = async { self.answer_shard(&shard?, question, place, deadline).await };
+                answer.await.unwrap_or_else(|error| responsible.encode(Err(error)))
+            }
+        });
+        let reads: Vec<_> = reads.collect();
+        let mut reads = stream::iter(reads).buffered(self.inner.config.gather_per_node_max);
+        let mut answers = Vec::new();
+        let mut uris = 0;
+        while let Some(answer) = reads.next().await {
+            if let What::Discovered(matches) = &answer {
+                uris += matches.uris.len();
+            }
+            answers.push(answer);
+            if let internal::Kind::Discover(discover) = question
+                && (uris >= discover.limit as usize || start.elapsed() > DISCOVERY_TIME_MAX)
+            {
+                break;
+            }
+            tokio::task::consume_budget().await;
+        }
+        answers
+    }
+
+    /// Returns this node's replica of a shard, if its map has the shard with the same last slot.
+    fn replica_at(&self, place: &v1::ShardPlace) -> (ResponsibleShard, Option<ShardHandle>) {
+        let shard = ShardId(place.shard);
+        let view = self.inner.views.borrow();
+        let map = view.as_ref().map(|view| &view.map.shards);
+        let is_in_map =
+            map.and_then(|map| map.shard_of(Slot(place.last_slot))).is_some_and(|owner| owner.id == shard);
+        let responsible = ResponsibleShard { shard, epoch: map.map_or(0, |map| map.epoch) };
+        (responsible, self.inner.shards.get(shard).filter(|_| is_in_map))
+    }
+
+    async fn answer_shard(
+        &self,
+        shard: &ShardHandle,
+        question: &internal::Kind,
+        place: v1::ShardPlace,
+        deadline: Instant,
+    ) -> Result<What, ShardError> {
+        let answer = match question {
+            internal::Kind::Discover(discover) => {
+                discover_in(shard, v1::Discover { from: place.from, ..discover.clone() }, deadline).await?
+            }
+            question => self.read_shard(shard, question)?,
+        };
+        // Checked after the read: a read that precedes the loss of slots includes all of them.
+        if shard.reaches(Slot(place.last_slot)) {
+            Ok(answer)
+        } else {
+            Err(ShardError::NotLeader { leader: None })
+        }
+    }
+
+    /// Answers the questions to a whole shard that need no waiting.
+    pub(super) fn read_shard(
+        &self,
+        shard: &ShardHandle,
+        question: &internal::Kind,
+    ) -> Result<What, ShardError> {
+        match question {
+            internal::Kind::ListMembers(list) => {
+                let limit = MEMBERS_MAX.min(list.limit as usize);
+                let members = match (&list.after, list.r#type.as_deref().and_then(ResourceType::from_name)) {
+                    (None, Some(member_type)) => {
+                        shard.members_of_type(&list.collection, member_type, limit)?
+                    }
+                    (after, _) => shard.members(&list.collection, after.as_deref(), limit)?,
+                };
+                Ok(What::Members(convert::members_to_wire(&members)))
+            }
+            internal::Kind::Route(uri) => {
+                Ok(What::Routed(routed(shard.route(uri, self.inner.config.others_by.as_deref())?)))
+            }
+            internal::Kind::Linked(link) => Ok(scls(shard.linked(link, MEMBERS_MAX)?)),
+            internal::Kind::Overlapping(link) => Ok(scls(shard.overlapping(link, MEMBERS_MAX)?)),
+            _ => Ok(What::Refused("not a question to all shards".to_owned())),
+        }
+    }
+}
+
+/// Answers a discovery in one shard.
+pub(super) async fn discover_in(
+    shard: &ShardHandle,
+    question: v1::Discover,
+    deadline: Instant,
+) -> Result<What, ShardError> {
+    let limit = DISCOVERED_MAX.min(question.limit as usize);
+    let (entity, search, from) = match convert::discover(question) {
+        Ok(question) => question,
+        Err(error) => return Ok(What::Refused(error.to_string())),
+    };
+    let (uris, next) = shard.discover(&entity, &search, from, limit, deadline).await?;
+    Ok(What::Discovered(convert::discovered_to_wire(uris, next.as_ref())))
+}
+
+/// Returns the error for a shard's answer that does not fit the question.
+pub(super) fn unexpected_answer() -> RequestError {
+    RequestError::Answer(ConversionError::Unknown { what: "answer", value: "not asked for".to_owned() })
+}
+
+fn scls(references: Vec<NamedReference>) -> What {
+    let scls: Vec<_> = references.into_iter().map(|scl| (ResourceType::Scl, scl)).collect();
+    What::Members(convert::members_to_wire(&scls))
+}
+
+fn extents(view: &Option<Arc<View>>) -> Vec<Extent> {
+    view.as_ref().map_or_else(Vec::new, |view| view.map.shards.extents())
+}
