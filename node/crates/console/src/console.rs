@@ -2,6 +2,7 @@
 
 use crate::{
     Config, Door, People, Recorder, SclAccess, door, files,
+    overview::Selection,
     people::Person,
     questions::Questions,
     recorder::RequestFilter,
@@ -181,6 +182,12 @@ impl<D: Door> Console<D> {
         let text = |name: &str| query.get(name).cloned().unwrap_or_default();
         match question {
             "cluster" => self.questions.cluster().await,
+            "overview" => {
+                let page = |name: &str| text(name).parse().unwrap_or(1);
+                let selection =
+                    Selection { find: text("find"), nodes_page: page("nodes"), groups_page: page("groups") };
+                self.questions.overview(&selection).await
+            }
             "edges" => self.questions.edges().await,
             "stored" => self.questions.stored().await,
             "subscriptions" => match query.get("below").map(|below| scl.local_path(below)) {

@@ -3,8 +3,8 @@
 //!
 //! In reading order: [`Console`] answers below `/console/`; `people` has the people who may sign in, `sessions` those
 //! who have, `throttle` slows down password guessing; `door` sends requests to the SCL, `questions` asks the members of
-//! the cluster; [`Recorder`] records the edge's incoming requests while somebody watches; `files` has the page itself,
-//! which is built from `page/`.
+//! the cluster, `overview` cuts their answers into pages; [`Recorder`] records the edge's incoming requests while
+//! somebody watches; `files` has the page itself, which is built from `page/`.
 //!
 //! A request of the console passes through the [`Door`] that the edge provides and is handled like any other, including
 //! access rights. Changes are written to the audit log before they are carried out.
@@ -18,6 +18,7 @@ mod config;
 mod console;
 mod door;
 mod files;
+mod overview;
 mod people;
 mod questions;
 mod reply;

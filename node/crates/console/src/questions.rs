@@ -2,7 +2,10 @@
 //!
 //! However many people use the console, each question is sent at most once in [`FRESH`].
 
-use crate::reply::{json, refusal};
+use crate::{
+    overview::{Overview, Selection},
+    reply::{json, refusal},
+};
 use banyan_binding::http::Response;
 use banyan_client::{
     Client,
@@ -11,7 +14,8 @@ use banyan_client::{
 };
 use banyan_model::{Entity, Path, Scl, Timestamp};
 use banyan_proto::v1::{
-    ExplainRequest, Method, StatusRequest, StoredQuestion, SubscriptionsQuestion, admin_client::AdminClient,
+    DirectoryState, ExplainRequest, Method, StatusRequest, StoredQuestion, SubscriptionsQuestion,
+    admin_client::AdminClient,
 };
 use http::StatusCode;
 use serde_json::{Value, json as value};
@@ -21,6 +25,9 @@ use tonic::transport::Channel;
 
 /// Maximum age of an answer.
 const FRESH: Duration = Duration::from_millis(900);
+/// Maximum age of the cluster's status for each of its groups, if that is more than [`FRESH`]: every member reports all its
+/// replicas.
+const FRESH_PER_GROUP: Duration = Duration::from_micros(100);
 /// Time limit for a member's answer, so that a silent member does not delay the others' answers.
 const WITHIN: Duration = Duration::from_secs(3);
 /// Time limit for an explanation, which may need the leader of a shard and rights of other SCLs.
@@ -44,9 +51,18 @@ impl CachedAnswer {
     }
 }
 
+/// The latest status of the cluster.
+#[derive(Default)]
+struct CachedStatus {
+    /// Members send it again only after a change.
+    directory: Option<DirectoryState>,
+    /// With the time until which it is used.
+    overview: Option<(Instant, Arc<Overview>)>,
+}
+
 pub(crate) struct Questions {
     client: Client,
-    cluster: CachedAnswer,
+    status: Mutex<CachedStatus>,
     edges: CachedAnswer,
     stored: CachedAnswer,
     subscriptions: CachedAnswer,
@@ -56,7 +72,7 @@ impl Questions {
     pub(crate) fn new(client: Client) -> Questions {
         Questions {
             client,
-            cluster: CachedAnswer::default(),
+            status: Mutex::default(),
             edges: CachedAnswer::default(),
             stored: CachedAnswer::default(),
             subscriptions: CachedAnswer::default(),
@@ -65,24 +81,53 @@ impl Questions {
 
     /// Returns the output of `banyan ctl status -o json`.
     pub(crate) async fn cluster(&self) -> Response {
-        let ask = async {
-            let status = |request: StatusRequest| {
-                move |mut admin: AdminClient<Channel>| async move { admin.status(request).await }
-            };
-            let first = self.client.ask_any_member(WITHIN, status(cluster::status_after(None))).await;
-            let directory = first.and_then(Result::ok).and_then(|status| status.directory);
-            let request = cluster::status_after(directory.as_ref());
-            let statuses: Vec<_> =
-                self.client.ask_members(WITHIN, status(request)).await.into_iter().flatten().collect();
-            let directory = cluster::directory(&statuses).or(directory);
-            serde_json::to_value(Cluster::of(directory, &statuses)).unwrap_or_default()
-        };
-        let answer = self.cluster.get_or_ask(ask).await;
-        if answer["cluster"].is_null() {
-            refusal(StatusCode::BAD_GATEWAY, "no member of the cluster answers")
-        } else {
-            json(StatusCode::OK, &*answer)
+        self.with_status(|overview| json(StatusCode::OK, &overview.cluster)).await
+    }
+
+    /// Returns the totals of the cluster, and a page of its nodes and of its groups.
+    pub(crate) async fn overview(&self, selection: &Selection) -> Response {
+        self.with_status(|overview| json(StatusCode::OK, &overview.show(selection))).await
+    }
+
+    async fn with_status(&self, answer: impl FnOnce(&Overview) -> Response) -> Response {
+        let overview = self.status().await;
+        if overview.cluster.cluster.is_none() {
+            return refusal(StatusCode::BAD_GATEWAY, "no member of the cluster answers");
         }
+        answer(&overview)
+    }
+
+    async fn status(&self) -> Arc<Overview> {
+        let mut cached = self.status.lock().await;
+        if let Some((until, overview)) = &cached.overview
+            && Instant::now() < *until
+        {
+            return Arc::clone(overview);
+        }
+        let status = |request: StatusRequest| {
+            move |mut admin: AdminClient<Channel>| async move { admin.status(request).await }
+        };
+        // One member is asked first, so that not all of them send a changed directory.
+        let request = cluster::status_after(cached.directory.as_ref());
+        let first = self.client.ask_any_member(WITHIN, status(request)).await.and_then(Result::ok);
+        let has_answered = first.is_some();
+        if let Some(directory) = first.and_then(|status| status.directory) {
+            cached.directory = Some(directory);
+        }
+        let request = cluster::status_after(cached.directory.as_ref());
+        let asked_at = Instant::now();
+        let statuses: Vec<_> =
+            self.client.ask_members(WITHIN, status(request)).await.into_iter().flatten().collect();
+        if let Some(directory) = cluster::directory(&statuses) {
+            cached.directory = Some(directory);
+        }
+        let directory = cached.directory.clone().filter(|_| has_answered || !statuses.is_empty());
+        let cluster = Cluster::of(directory, &statuses);
+        let fresh = FRESH.max(FRESH_PER_GROUP.mul_f64(cluster.groups.len() as f64));
+        let before = cached.overview.as_ref().map(|(_, overview)| &**overview);
+        let overview = Arc::new(Overview::new(cluster, asked_at, before));
+        cached.overview = Some((Instant::now() + fresh, Arc::clone(&overview)));
+        overview
     }
 
     /// Returns the output of `banyan ctl edges -o json`.

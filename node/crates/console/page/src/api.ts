@@ -8,14 +8,32 @@ export interface Session {
   scl: { id: string; base: string; authorities: string[]; uri: string; open: boolean } | null;
 }
 
-export interface Cluster {
-  cluster: string | null;
+/** Totals of the cluster, and a page of its nodes and of its groups, first those that need a hand. */
+export interface Overview {
+  cluster: string;
   epoch: number;
-  scl_id: string;
-  scl_base: string;
-  restored_from: string | null;
-  members: Member[];
-  groups: Group[];
+  totals: { nodes: number; groups: number; asleep: number; moving: number; troubled: number; disk_bytes: number; entries_per_second: number };
+  problems: { silent: Some<string>; not_ready: Some<{ address: string; why: string }>; leaderless: Some<string> };
+  nodes: Page<Member>;
+  groups: Page<Group>;
+  /** Of the nodes that the groups of this page are on. */
+  addresses: Record<string, string>;
+  /** Of the groups of this page. */
+  entries_per_second: Record<number, number>;
+}
+
+export interface Some<T> {
+  count: number;
+  first: T[];
+}
+
+export interface Page<T> {
+  /** Counted from 1. */
+  page: number;
+  pages: number;
+  /** Rows of all pages. */
+  found: number;
+  rows: T[];
 }
 
 export interface Member {

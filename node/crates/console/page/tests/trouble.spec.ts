@@ -1,21 +1,24 @@
 /** What a cluster that works does not show. */
-import type { Cluster } from "../src/api";
+import type { Overview } from "../src/api";
 import { expect, test } from "./sign-in";
 
 test("a silent node, a shard without a leader and one that moves catch the eye", async ({ page }) => {
-  await page.route("**/api/cluster", async route => {
+  await page.route("**/api/overview?*", async route => {
     const answer = await route.fetch();
-    const cluster = (await answer.json()) as Cluster;
-    const [silent, unready, last] = cluster.members;
+    const cluster = (await answer.json()) as Overview;
+    const [silent, unready, last] = cluster.nodes.rows;
     unready!.not_ready = "the disk is nearly full";
     Object.assign(silent!, { answers: false, disk_bytes: null, free_bytes: null, leads: 0 });
-    for (const group of cluster.groups) {
+    for (const group of cluster.groups.rows) {
       for (const replica of group.replicas) if (replica.node === silent!.node) Object.assign(replica, { role: null, lag: null });
     }
-    const [, leaderless, moving] = cluster.groups;
+    const [, leaderless, moving] = cluster.groups.rows;
     Object.assign(leaderless!, { state: "leaderless", leader: null, leader_address: null });
     moving!.state = "moving";
     Object.assign(moving!.replicas.find(({ node }) => node === last!.node)!, { role: "Learner", lag: 12_345 });
+    const one = <T>(item: T) => ({ count: 1, first: [item] });
+    const not_ready = one({ address: unready!.address, why: unready!.not_ready });
+    cluster.problems = { silent: one(silent!.address), not_ready, leaderless: one(leaderless!.name) };
     await route.fulfill({ json: cluster });
   });
   await page.reload();

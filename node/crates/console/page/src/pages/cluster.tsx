@@ -1,9 +1,10 @@
 /** Is all well, what do the edges answer, and how are nodes and groups: `banyan ctl status` and `banyan ctl edges`, live. */
-import { useEffect, useRef, useState } from "preact/hooks";
+import { useRef } from "preact/hooks";
 import type { View } from "../app";
-import { type Edge, type Cluster as Status, type Group, type Member, type Replica, ask } from "../api";
+import { type Edge, type Member, type Overview, type Page, type Replica, type Some, ask } from "../api";
 import { useLive } from "../live";
 import { type Column, Table, Trouble, bytes, count, many } from "../parts";
+import { go, to } from "../route";
 import { Edges, Traffic, failing, rate, sums, useEdges } from "../traffic";
 
 const EVERY = 2000;
@@ -13,97 +14,159 @@ const BEHIND = 100;
 const FAILING = 1;
 /** A new edge needs a moment to connect to every node. */
 const CONNECTED_WITHIN = 60_000;
+/** Up to this many nodes each has a column in the table of groups. */
+const COLUMNS_MAX = 12;
+/** Up to this many groups nobody needs to search. */
+const FOUND_AT_A_GLANCE = 25;
+/** Edges that a problem names; more are counted. */
+const NAMED_MAX = 5;
 
-export function Cluster(_: View) {
-  const { data, error } = useLive(signal => ask<Status>("cluster", { signal }), EVERY, "cluster");
+export function Cluster({ route }: View) {
+  const selection = { find: route.query.get("find") ?? "", nodes: route.query.get("nodes") ?? "", groups: route.query.get("groups") ?? "" };
+  const question = `overview?${new URLSearchParams(selection)}`;
+  const { data: answer, error } = useLive(signal => ask<Overview>(question, { signal }), EVERY, question);
+  // The page before stays until the next one is here, and so does the focus.
+  const latest = useRef(answer);
+  const data = (latest.current = answer ?? latest.current);
   const { data: edges } = useEdges();
-  const rates = useRates(data);
-  const [all, setAll] = useState(false);
   if (!data) return <Trouble error={error} />;
-  const short = names(data.members);
-  const troubled = data.groups.filter(group => wants(group));
-  const moving = data.groups.filter(group => group.state === "moving" || group.state === "splitting");
-  const asleep = data.groups.filter(group => group.state === "asleep");
-  const writes = [...rates.values()].reduce((sum, rate) => sum + rate, 0);
-  const shown = all || data.groups.length <= 24 ? data.groups : troubled;
-  const answering = data.members.filter(member => member.answers).length;
+  const { totals, nodes, groups } = data;
+  const answering = totals.nodes - data.problems.silent.count;
   const minutes = sums(edges ?? []);
+  const turn = (list: "nodes" | "groups") => (page: number) => go(to("cluster", "", { ...selection, [list]: page > 1 ? `${page}` : "" }), true);
   return (
     <>
       <h1>Cluster</h1>
       <Trouble error={error} stale />
-      <Health data={data} edges={edges ?? []} failing={failing(minutes)} />
+      <Health problems={data.problems} answering={answering} edges={edges ?? []} failing={failing(minutes)} />
       <Traffic all={minutes} />
       <dl class="figures">
         <Figure name="Requests/s" value={rate(minutes.at(-1)?.perSecond ?? 0)} />
-        <Figure name="Nodes" value={`${answering} / ${data.members.length}`} bad={answering < data.members.length} />
+        <Figure name="Nodes" value={`${count(answering)} / ${count(totals.nodes)}`} bad={answering < totals.nodes} />
         <Figure name="Edges" value={edges ? count(edges.length) : "–"} />
-        <Figure name="Groups" value={count(data.groups.length)} note={asleep.length ? `${asleep.length} asleep` : ""} />
-        <Figure name="Moving" value={count(moving.length)} />
-        <Figure name="Entries/s" value={rate(writes)} />
-        <Figure name="On disk" value={bytes(data.members.reduce((sum, { disk_bytes }) => sum + (disk_bytes ?? 0), 0))} />
-        <Figure name="Cluster" value={<code>{data.cluster?.slice(0, 8)}</code>} note={`epoch ${data.epoch}`} />
+        <Figure name="Groups" value={count(totals.groups)} note={totals.asleep ? `${count(totals.asleep)} asleep` : ""} />
+        <Figure name="Moving" value={count(totals.moving)} />
+        <Figure name="Entries/s" value={rate(totals.entries_per_second)} />
+        <Figure name="On disk" value={bytes(totals.disk_bytes)} />
+        <Figure name="Cluster" value={<code>{data.cluster.slice(0, 8)}</code>} note={`epoch ${data.epoch}`} />
       </dl>
 
-      <h2>Nodes</h2>
-      <Table label="Nodes" id={member => member.node} rows={byZone(data.members)} columns={COLUMNS} mark={member => (condition(member) === member.state ? undefined : "bad")} />
+      {(selection.find || totals.nodes > COLUMNS_MAX || totals.groups > FOUND_AT_A_GLANCE) && (
+        <p class="bar">
+          <input
+            type="search"
+            placeholder="Find a node, a zone or a shard"
+            aria-label="Find"
+            value={selection.find}
+            onInput={event => go(to("cluster", "", { find: event.currentTarget.value }), true)}
+          />
+        </p>
+      )}
 
-      <h2>Edges</h2>
-      {edges && <Edges edges={edges} nodes={data.members.length} answering={answering} />}
+      <h2>Nodes</h2>
+      <Pages label="Pages of nodes" of={nodes} turn={turn("nodes")} />
+      <Table label="Nodes" id={member => member.node} rows={nodes.rows} columns={COLUMNS} none="None like that." mark={member => (condition(member) === member.state ? undefined : "bad")} />
 
       <h2>Groups</h2>
-      {shown !== data.groups || all ? (
-        <p>
-          {all ? `All ${data.groups.length}. ` : troubled.length ? `${troubled.length} of ${data.groups.length} move, lag or have no leader. ` : `All ${data.groups.length} are well. `}
-          <button type="button" class="quiet" onClick={() => setAll(!all)}>
-            {all ? "Only those" : "Show all"}
-          </button>
-        </p>
-      ) : null}
-      {!!shown.length && (
-        <div class="scroll" tabIndex={0} role="region" aria-label="Groups by node">
-          <table class="matrix" aria-label="Groups">
-            <thead>
-              <tr>
-                <th scope="col">Group</th>
-                <th scope="col">State</th>
-                {data.members.map(member => (
-                  <th key={member.node} scope="col" class="node" title={`${member.node} ${member.address} ${member.zone}`}>
-                    {short.get(member.node)}
+      <Pages label="Pages of groups" of={groups} turn={turn("groups")}>
+        {totals.troubled ? `${count(totals.troubled)} of ${count(totals.groups)} move, lag or lack a replica or a leader; they come first.` : `All ${count(totals.groups)} are well.`}
+      </Pages>
+      {groups.rows.length ? <Groups data={data} /> : <p class="none">None like that.</p>}
+
+      <h2>Edges</h2>
+      {edges && <Edges edges={edges} nodes={totals.nodes} answering={answering} />}
+    </>
+  );
+}
+
+/** Buttons that turn the pages of a list, if it has several. */
+function Pages({ label, of, turn, children }: { label: string; of: Page<unknown>; turn: (page: number) => void; children?: string }) {
+  const { page, pages, found } = of;
+  if (pages === 1) return null;
+  const button = (name: string, target: number) => (
+    <button type="button" class="quiet" disabled={target === page} onClick={() => turn(target)}>
+      {name}
+    </button>
+  );
+  return (
+    <p class="bar pages" role="group" aria-label={label}>
+      {button("First", 1)}
+      {button("Previous", Math.max(1, page - 1))}
+      {button("Next", Math.min(pages, page + 1))}
+      {button("Last", pages)}
+      <span>{`Page ${count(page)} of ${count(pages)}, ${count(found)} rows.`}</span>
+      {children && <span>{children}</span>}
+    </p>
+  );
+}
+
+/** A page of groups. In a small cluster each node has a column; in a large one each group names its nodes. */
+function Groups({ data: { totals, groups, addresses, entries_per_second } }: { data: Overview }) {
+  const hasColumns = totals.nodes <= COLUMNS_MAX;
+  const nodes = Object.keys(addresses).sort();
+  const short = names(nodes);
+  const host = hosts(addresses);
+  return (
+    <>
+      <div class="scroll" tabIndex={0} role="region" aria-label="Groups by node">
+        <table class="matrix" aria-label="Groups">
+          <thead>
+            <tr>
+              <th scope="col">Group</th>
+              <th scope="col">State</th>
+              {hasColumns ? (
+                nodes.map(node => (
+                  <th key={node} scope="col" class="node" title={`${node} ${addresses[node]}`}>
+                    {short.get(node)}
                   </th>
-                ))}
-                <th scope="col" class="figure">
-                  Entries/s
-                </th>
-                <th scope="col" class="figure extra">
-                  Term
-                </th>
-                <th scope="col" class="figure extra">
-                  Committed
-                </th>
-              </tr>
-            </thead>
-            <tbody>
-              {shown.map(group => (
-                <tr key={group.group}>
-                  <th scope="row">{group.name.replace(/ \(.*/, "")}</th>
-                  <td>
-                    <span class={`state ${group.state}`}>{group.state}</span>
-                  </td>
-                  {data.members.map(({ node }) => (
+                ))
+              ) : (
+                <th scope="col">Replicas</th>
+              )}
+              <th scope="col" class="figure">
+                Entries/s
+              </th>
+              <th scope="col" class="figure extra">
+                Term
+              </th>
+              <th scope="col" class="figure extra">
+                Committed
+              </th>
+            </tr>
+          </thead>
+          <tbody>
+            {groups.rows.map(group => (
+              <tr key={group.group}>
+                <th scope="row">{group.name.replace(/ \(.*/, "")}</th>
+                <td>
+                  <span class={`state ${group.state}`}>{group.state}</span>
+                </td>
+                {hasColumns ? (
+                  nodes.map(node => (
                     <td key={node} class="node">
                       <Mark replica={group.replicas.find(replica => replica.node === node)} leaderless={group.state === "leaderless"} />
                     </td>
-                  ))}
-                  <td class="figure">{rate(rates.get(group.group) ?? 0)}</td>
-                  <td class="figure extra">{count(group.term)}</td>
-                  <td class="figure extra">{count(group.committed_index)}</td>
-                </tr>
-              ))}
-            </tbody>
-          </table>
-        </div>
-      )}
+                  ))
+                ) : (
+                  <td class="replicas">
+                    {group.replicas.map(replica => (
+                      <span key={replica.node}>
+                        <a href={to("cluster", "", { find: replica.node })} title={addresses[replica.node]}>
+                          {host(replica.node)}
+                        </a>
+                        <Mark replica={replica} leaderless={group.state === "leaderless"} />
+                      </span>
+                    ))}
+                  </td>
+                )}
+                <td class="figure">{rate(entries_per_second[group.group] ?? 0)}</td>
+                <td class="figure extra">{count(group.term)}</td>
+                <td class="figure extra">{count(group.committed_index)}</td>
+              </tr>
+            ))}
+          </tbody>
+        </table>
+      </div>
       <p class="legend">
         <Mark replica={replica("Leader")} /> leads <Mark replica={replica("Follower")} /> follows <Mark replica={replica("Learner")} /> is on its way
         <Mark replica={{ ...replica("Follower"), leaving: true }} /> goes elsewhere <Mark replica={replica("Follower")} leaderless /> has no leader <Mark replica={replica(null)} /> does not answer
@@ -113,17 +176,19 @@ export function Cluster(_: View) {
 }
 
 /** What an operator asks first, in a sentence, or the things to look at. */
-function Health({ data, edges, failing }: { data: Status; edges: Edge[]; failing: number }) {
-  const silent = data.members.filter(member => !member.answers);
-  const answering = data.members.length - silent.length;
-  const leaderless = data.groups.filter(group => group.state === "leaderless");
+function Health(props: { problems: Overview["problems"]; answering: number; edges: Edge[]; failing: number }) {
+  const { answering, edges, failing } = props;
+  const { silent, not_ready, leaderless } = props.problems;
+  const unnamed = not_ready.count - not_ready.first.length;
   const apart = edges.filter(edge => edge.members < answering && edge.up_ms > CONNECTED_WITHIN);
   const problems = [
-    silent.length && `${many(silent.length, "node does", "nodes do")} not answer: ${silent.map(({ address }) => address).join(", ")}.`,
-    ...data.members.filter(member => member.not_ready).map(({ address, not_ready }) => `${address} is not ready: ${not_ready}.`),
-    leaderless.length && `Without a leader: ${leaderless.map(({ name }) => name).join(", ")}.`,
+    silent.count && `${many(silent.count, "node does", "nodes do")} not answer: ${listed(silent)}.`,
+    ...not_ready.first.map(({ address, why }) => `${address} is not ready: ${why}.`),
+    unnamed && `${many(unnamed, "more node is", "more nodes are")} not ready.`,
+    leaderless.count && `Without a leader: ${listed(leaderless)}.`,
     failing >= FAILING && `${failing.toFixed(1)} % of the requests of the last five minutes failed.`,
-    ...apart.map(({ host, edge, members }) => `The edge ${host || edge} reaches only ${members} of ${answering} nodes.`),
+    ...apart.slice(0, NAMED_MAX).map(({ host, edge, members }) => `The edge ${host || edge} reaches only ${members} of ${answering} nodes.`),
+    apart.length > NAMED_MAX && `${many(apart.length - NAMED_MAX, "more edge does", "more edges do")} not reach all nodes.`,
   ].filter(problem => !!problem);
   if (!problems.length) {
     return (
@@ -143,10 +208,7 @@ function Health({ data, edges, failing }: { data: Status; edges: Edge[]; failing
 
 const replica = (role: Replica["role"]): Replica => ({ node: "", role, applied_index: 0, lag: 0, leaving: false });
 
-const wants = (group: Group) =>
-  !["awake", "asleep"].includes(group.state) || group.replicas.some(({ role, lag }) => role === null || role === "Learner" || (lag ?? 0) > BEHIND);
-
-const byZone = (members: Member[]) => [...members].sort((one, other) => one.zone.localeCompare(other.zone));
+const listed = ({ count: all, first }: Some<string>) => first.join(", ") + (all > first.length ? ` and ${count(all - first.length)} more` : "");
 
 const COLUMNS: Column<Member>[] = [
   { name: "Node", of: member => <code>{member.node}</code> },
@@ -163,11 +225,17 @@ const COLUMNS: Column<Member>[] = [
 const condition = (member: Member) => (!member.answers ? "silent" : member.not_ready ? "not ready" : member.state);
 
 /** The shortest beginnings of the nodes' names that tell them apart, at least four digits. */
-function names(members: Member[]): Map<string, string> {
-  const nodes = members.map(({ node }) => node);
+function names(nodes: string[]): Map<string, string> {
   let length = 4;
   while (length < 16 && new Set(nodes.map(node => node.slice(0, length))).size < nodes.length) length += 1;
   return new Map(nodes.map(node => [node, node.slice(0, length)]));
+}
+
+/** Names a node by its address, without a domain and port that all have in common. */
+function hosts(addresses: Record<string, string>): (node: string) => string {
+  const ends = new Set(Object.values(addresses).map(address => /^[a-z][^.:]*(.*)/i.exec(address)?.[1]));
+  const [end] = ends;
+  return node => (ends.size === 1 && end ? addresses[node]?.slice(0, -end.length) : addresses[node]) ?? node;
 }
 
 function Figure({ name, value, note, bad }: { name: string; value: preact.ComponentChildren; note?: string; bad?: boolean }) {
@@ -192,21 +260,4 @@ function Mark({ replica, leaderless }: { replica?: Replica; leaderless?: boolean
       {(lag ?? 0) > BEHIND && <small>{count(lag!)}</small>}
     </span>
   );
-}
-
-/** Committed entries a second of each group, from one answer to the next. */
-function useRates(status?: Status): Map<number, number> {
-  const before = useRef<{ at: number; groups: Map<number, number> }>(undefined);
-  const [rates, setRates] = useState(new Map<number, number>());
-  useEffect(() => {
-    if (!status) return;
-    const now = { at: performance.now(), groups: new Map(status.groups.map(group => [group.group, group.committed_index])) };
-    const last = before.current;
-    before.current = now;
-    if (!last) return;
-    const seconds = (now.at - last.at) / 1000;
-    const grown = (id: number, index: number) => Math.max(0, index - (last.groups.get(id) ?? index)) / seconds;
-    setRates(new Map([...now.groups].map(([id, index]) => [id, grown(id, index)])));
-  }, [status]);
-  return rates;
 }
