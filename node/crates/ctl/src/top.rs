@@ -16,7 +16,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-use crate::{CtlError, NodeArguments, TlsArguments, output::Output};
+use crate::{CtlError, NodeArguments, TlsArguments, output::Output, status::ROWS_MAX};
 use answers::ClusterAnswers;
 use banyan_client::{admin, cluster::status_after};
 use banyan_model::Timestamp;
@@ -47,6 +47,9 @@ use tonic::transport::Channel;
 const PATIENCE: Duration = Duration::from_secs(2);
 /// Interval between the two polls of `--once`, from which rates are computed.
 const ONCE: Duration = Duration::from_secs(1);
+/// After a snapshot the next one waits this many times as long as it took: in a large cluster, one for each answer
+/// would take longer than the interval between two polls.
+const SNAPSHOT_PAUSE: u32 = 4;
 
 /// Options of `banyan ctl top`.
 #[derive(Args, Debug)]
@@ -70,6 +73,9 @@ pub(crate) struct Top {
     /// Print the current state as text and exit; the default where there is no terminal
     #[arg(long)]
     once: bool,
+    /// Print every row as text, not only the first 100 of each table
+    #[arg(long)]
+    all: bool,
 }
 
 fn every(text: &str) -> Result<Duration, String> {
@@ -80,14 +86,14 @@ fn every(text: &str) -> Result<Duration, String> {
 }
 
 pub(crate) async fn run(top: Top, output: Output) -> Result<(), CtlError> {
-    let Top { nodes, tls, every, once } = top;
+    let Top { nodes, tls, every, once, all } = top;
     let mut answers = ClusterAnswers::new(nodes);
     let mut asker = Asker { tls, ..Asker::default() };
     let is_dumb = env::var("TERM").map_or(true, |terminal| terminal.is_empty() || terminal == "dumb");
-    if once || output == Output::Json || is_dumb || !io::stdout().is_terminal() {
+    if once || all || output == Output::Json || is_dumb || !io::stdout().is_terminal() {
         poll_twice(&mut answers, &mut asker).await?;
         let view = snapshot(&answers);
-        return output.print(view.json(), || frame::text(&view));
+        return output.print(view.json(), || frame::text(&view, if all { usize::MAX } else { ROWS_MAX }));
     }
     watch(&mut answers, &mut asker, State::new(every)).await
 }
@@ -121,17 +127,32 @@ async fn watch(answers: &mut ClusterAnswers, asker: &mut Asker, mut state: State
     asker.ask(answers, answers.to_ask());
     let mut last_question = Instant::now();
     let mut view = snapshot(answers);
+    let mut next_snapshot = Instant::now();
+    let mut is_outdated = false;
+    let mut needs_drawing = true;
     loop {
-        screen.draw(|frame| frame::frame(frame, &view, &state)).map_err(CtlError::Terminal)?;
+        if needs_drawing {
+            screen.draw(|frame| frame::frame(frame, &view, &state)).map_err(CtlError::Terminal)?;
+        }
+        needs_drawing = true;
         tokio::select! {
             () = sleep_until((last_question + state.every).into()), if !state.is_paused => {
                 last_question = Instant::now();
                 asker.ask(answers, answers.to_ask());
+                is_outdated = true;
             }
             Some(answer) = asker.answer() => {
                 // A failure is shown among the troubles, and the next poll asks again.
                 record(answers, answer);
                 asker.ask(answers, answers.new_ones());
+                is_outdated = true;
+                needs_drawing = false;
+            }
+            () = sleep_until(next_snapshot.into()), if is_outdated && !state.is_paused => {
+                let start = Instant::now();
+                view = snapshot(answers);
+                next_snapshot = Instant::now() + start.elapsed() * SNAPSHOT_PAUSE;
+                is_outdated = false;
             }
             key = keys.recv() => match key.map(|key| state.press(key, &view)) {
                 Some(KeyEffect::Go) => {}
@@ -141,9 +162,6 @@ async fn watch(answers: &mut ClusterAnswers, asker: &mut Asker, mut state: State
             },
             _ = resized.recv() => {}
             () = first(&mut ends) => return Ok(()),
-        }
-        if !state.is_paused {
-            view = snapshot(answers);
         }
     }
 }

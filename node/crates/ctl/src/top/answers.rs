@@ -17,6 +17,8 @@ pub(super) struct ClusterAnswers {
     /// Answers by the number of the member.
     voices: BTreeMap<u64, MemberAnswers>,
     directory: Option<DirectoryState>,
+    /// Addresses at which each node answered its last question.
+    reached: BTreeMap<u64, BTreeSet<String>>,
 }
 
 /// Outcome of the last question to an address.
@@ -27,12 +29,6 @@ struct AddressOutcome {
     failed: Option<String>,
 }
 
-impl AddressOutcome {
-    fn reaches(&self, node: u64) -> bool {
-        self.node == Some(node) && self.failed.is_none()
-    }
-}
-
 /// The last two answers of a member, from which rates are computed.
 pub(super) struct MemberAnswers {
     last: (Instant, NodeStatus),
@@ -41,33 +37,54 @@ pub(super) struct MemberAnswers {
 
 impl ClusterAnswers {
     pub(super) fn new(given: Vec<String>) -> ClusterAnswers {
-        ClusterAnswers { given, lines: BTreeMap::new(), voices: BTreeMap::new(), directory: None }
+        ClusterAnswers {
+            given,
+            lines: BTreeMap::new(),
+            voices: BTreeMap::new(),
+            directory: None,
+            reached: BTreeMap::new(),
+        }
     }
 
     /// Returns the addresses to ask next: the given ones, and every member that none of them reaches.
     pub(super) fn to_ask(&self) -> BTreeSet<String> {
-        let is_reached = |member: &&NodeInfo| {
-            let mut lines = self.lines.iter();
-            lines.any(|(address, line)| *address != member.address && line.reaches(member.node))
-        };
-        let members = self.members().iter().filter(|member| !is_reached(member));
-        self.given.iter().cloned().chain(members.map(|member| member.address.clone())).collect()
+        self.addresses().cloned().collect()
     }
 
     /// Returns those of them that were never asked: a member's answer may name new ones.
     pub(super) fn new_ones(&self) -> BTreeSet<String> {
-        self.to_ask().into_iter().filter(|address| !self.lines.contains_key(address)).collect()
+        self.addresses().filter(|address| !self.lines.contains_key(*address)).cloned().collect()
+    }
+
+    fn addresses(&self) -> impl Iterator<Item = &String> {
+        let is_reached = |member: &NodeInfo| {
+            self.reached.get(&member.node).into_iter().flatten().any(|address| *address != member.address)
+        };
+        let members = self.members().iter().filter(move |member| !is_reached(member));
+        self.given.iter().chain(members.map(|member| &member.address))
     }
 
     /// Records that an address did not answer.
     pub(super) fn failed(&mut self, address: String, why: String) {
+        self.forget_reached(&address);
         self.lines.entry(address).or_default().failed = Some(why);
+    }
+
+    fn forget_reached(&mut self, address: &str) {
+        let node = self.lines.get(address).and_then(|line| line.node);
+        if let Some(addresses) = node.and_then(|node| self.reached.get_mut(&node)) {
+            addresses.remove(address);
+        }
     }
 
     /// Records the answer from an address.
     pub(super) fn answered(&mut self, address: String, at: Instant, mut status: NodeStatus) {
         let node = status.node.as_ref().map_or(0, |node| node.node);
+        self.forget_reached(&address);
+        self.reached.entry(node).or_default().insert(address.clone());
         self.lines.insert(address, AddressOutcome { node: Some(node), failed: None });
+        // `of` searches them.
+        status.groups.sort_by_key(|group| group.group);
         // One copy of the directory is enough: the newest, or that of another cluster at the same addresses.
         let previous = self.directory.as_ref().map(|known| (known.cluster, known.epoch));
         if let Some(directory) = status.directory.take()
@@ -91,15 +108,14 @@ impl ClusterAnswers {
 
     /// Returns a member's answers, if it answers.
     pub(super) fn voice(&self, node: u64) -> Option<&MemberAnswers> {
-        self.lines.values().any(|line| line.reaches(node)).then(|| self.voices.get(&node))?
+        self.reached.get(&node).filter(|addresses| !addresses.is_empty()).and(self.voices.get(&node))
     }
 
     /// Returns the answers of every member that answers.
     pub(super) fn voices(&self) -> impl Iterator<Item = &MemberAnswers> {
         // A node that left the cluster is not asked again, and its last answer is not shown.
-        let is_member = |node: &&u64| {
-            self.directory.is_none() || self.members().iter().any(|member| member.node == **node)
-        };
+        let members: BTreeSet<u64> = self.members().iter().map(|member| member.node).collect();
+        let is_member = move |node: &&u64| self.directory.is_none() || members.contains(node);
         self.voices.keys().filter(is_member).filter_map(|node| self.voice(*node))
     }
 
@@ -147,5 +163,8 @@ impl MemberAnswers {
 
 /// Returns a function that reads a figure of one group.
 pub(super) fn of(group: u64, figure: fn(&GroupStatus) -> u64) -> impl Fn(&NodeStatus) -> Option<u64> {
-    move |status| status.groups.iter().find(|one| one.group == group).map(figure)
+    move |status| {
+        let at = status.groups.binary_search_by_key(&group, |one| one.group).ok()?;
+        Some(figure(&status.groups[at]))
+    }
 }

@@ -64,21 +64,36 @@ pub(super) fn frame(frame: &mut Frame<'_>, snapshot: &Snapshot, state: &State) {
     frame.render_widget(Text::from(lines), area);
 }
 
-/// Returns all tables as text.
-pub(super) fn text(snapshot: &Snapshot) -> String {
+/// Returns the troubles and all tables as text, each with at most `rows_max` rows. A longer table begins with those that
+/// need attention.
+pub(super) fn text(snapshot: &Snapshot, rows_max: usize) -> String {
     let mut text = format!("{}\n{}\n", snapshot.title, snapshot.totals);
-    for trouble in &snapshot.troubles {
+    for trouble in snapshot.troubles.iter().take(rows_max) {
         text.push_str(&format!("! {trouble}\n"));
+    }
+    if snapshot.troubles.len() > rows_max {
+        text.push_str(&format!("! ... {} more: --all lists them\n", snapshot.troubles.len() - rows_max));
     }
     for view in View::ALL {
         let table = snapshot.table(view);
         if table.rows.is_empty() {
             continue;
         }
-        let rows: Vec<&Row> = table.rows.iter().collect();
-        let (header, lines) = table.lines(&rows, usize::MAX / 2);
+        let mut rows: Vec<&Row> = table.rows.iter().collect();
+        if rows.len() > rows_max {
+            rows.sort_by_key(|row| !row.is_trouble);
+        }
+        let (shown, rest) = rows.split_at(rows.len().min(rows_max));
+        let (header, lines) = table.lines(shown, usize::MAX / 2);
         text.push_str(&format!("\n{header}\n"));
         lines.iter().for_each(|line| text.push_str(&format!("{line}\n")));
+        if !rest.is_empty() {
+            let troubled = rest.iter().filter(|row| row.is_trouble).count();
+            text.push_str(&format!(
+                "... {} more, {troubled} of them not as they should be: --all lists them\n",
+                rest.len()
+            ));
+        }
     }
     text
 }
@@ -118,11 +133,11 @@ const ALARM: Style = Style::new().fg(Color::Red).add_modifier(Modifier::BOLD);
 /// Returns the header, the visible rows and the details of the selected one.
 fn rows(snapshot: &Snapshot, state: &State, width: usize, room: usize) -> Vec<Line<'static>> {
     let (rows, selected) = state.rows(snapshot);
-    let (header, texts) = snapshot.table(state.view).lines(&rows, width.saturating_sub(MARKS));
-    let mut lines = vec![Line::styled(format!("  {header}"), Modifier::UNDERLINED)];
     let first = selected - selected % room.max(1);
-    let page = rows.iter().zip(texts).enumerate().skip(first).take(room);
-    lines.extend(page.map(|(at, (row, text))| {
+    let page = &rows[first..rows.len().min(first + room)];
+    let (header, texts) = snapshot.table(state.view).lines(page, width.saturating_sub(MARKS));
+    let mut lines = vec![Line::styled(format!("  {header}"), Modifier::UNDERLINED)];
+    lines.extend(page.iter().zip(texts).zip(first..).map(|((row, text), at)| {
         let marks = [if at == selected { '>' } else { ' ' }, if row.is_trouble { '!' } else { ' ' }];
         let style = if row.is_trouble { ALARM } else { Style::new() };
         let style = if at == selected { style.add_modifier(Modifier::REVERSED) } else { style };

@@ -10,10 +10,13 @@ use super::{
     table::{Table, figure, span},
 };
 use crate::status::{Cluster, Group, clock_difference, wrong_clocks};
-use banyan_client::cluster;
 use banyan_model::Timestamp;
 use banyan_proto::v1::{GroupStatus, NodeInfo, NodeStatus};
-use std::{collections::BTreeMap, net::SocketAddr, time::Instant};
+use std::{
+    collections::{BTreeMap, HashMap},
+    net::SocketAddr,
+    time::Instant,
+};
 
 /// Limit of names in a trouble line; more are counted.
 const NAMED_MAX: usize = 3;
@@ -59,6 +62,10 @@ struct SnapshotSource<'a> {
     /// Answers of the members that answer.
     statuses: Vec<NodeStatus>,
     names: BTreeMap<u64, String>,
+    /// The leader of each group, as it reports itself in the newest term.
+    leaders: HashMap<u64, (&'a MemberAnswers, &'a GroupStatus)>,
+    /// The replica of each group with the newest term.
+    newest: HashMap<u64, &'a GroupStatus>,
 }
 
 impl Snapshot {
@@ -66,7 +73,22 @@ impl Snapshot {
     pub(super) fn of(answers: &ClusterAnswers, now: Instant, clock: Timestamp) -> Snapshot {
         let statuses: Vec<NodeStatus> = answers.voices().map(|voice| voice.status().clone()).collect();
         let cluster = Cluster::of(answers.directory().cloned(), &statuses);
-        let look = SnapshotSource { answers, now, cluster, statuses, names: names(answers.members()) };
+        let mut leaders: HashMap<u64, (&MemberAnswers, &GroupStatus)> = HashMap::new();
+        let mut newest: HashMap<u64, &GroupStatus> = HashMap::new();
+        for voice in answers.voices() {
+            for replica in &voice.status().groups {
+                if newest.get(&replica.group).is_none_or(|known| known.term <= replica.term) {
+                    newest.insert(replica.group, replica);
+                }
+                if replica.role == "Leader"
+                    && leaders.get(&replica.group).is_none_or(|(_, known)| known.term <= replica.term)
+                {
+                    leaders.insert(replica.group, (voice, replica));
+                }
+            }
+        }
+        let names = names(answers.members());
+        let look = SnapshotSource { answers, now, cluster, statuses, names, leaders, newest };
         Snapshot {
             title: match &look.cluster.cluster {
                 Some(_) => format!("{} at {}  {clock}", look.cluster.scl_id, look.cluster.scl_base),
@@ -98,18 +120,12 @@ impl Snapshot {
 impl SnapshotSource<'_> {
     /// Returns the leader of a group that reports itself as such.
     fn leader(&self, group: u64) -> Option<(&MemberAnswers, &GroupStatus)> {
-        let (status, node) = cluster::leader(&self.statuses, group)?;
-        Some((self.answers.voice(node.node)?, status))
+        self.leaders.get(&group).copied()
     }
 
     /// Returns the leader that a group's replicas name, when the leader itself does not answer.
     fn unseen_leader(&self, group: u64) -> Option<u64> {
-        let replicas =
-            self.statuses.iter().filter_map(|node| node.groups.iter().find(|one| one.group == group));
-        replicas
-            .max_by_key(|replica| replica.term)
-            .map(|replica| replica.leader)
-            .filter(|leader| *leader != 0)
+        self.newest.get(&group).map(|replica| replica.leader).filter(|leader| *leader != 0)
     }
 
     fn is_leaderless(&self, group: &Group) -> bool {
@@ -198,10 +214,11 @@ fn names(members: &[NodeInfo]) -> BTreeMap<u64, String> {
         address.split_at(cut.unwrap_or(address.len()))
     }
     let is_short = members.windows(2).all(|pair| split(&pair[0]).1 == split(&pair[1]).1);
+    let mut users: HashMap<&str, usize> = HashMap::new();
+    members.iter().for_each(|member| *users.entry(&member.address).or_default() += 1);
     let name = |member: &NodeInfo| {
         let name = if is_short { split(member).0 } else { &member.address };
-        let is_shared =
-            members.iter().any(|other| other.node != member.node && other.address == member.address);
+        let is_shared = users[member.address.as_str()] > 1;
         if is_shared { format!("{name} {:04x}", member.node >> 48) } else { name.to_owned() }
     };
     members.iter().map(|member| (member.node, name(member))).collect()

@@ -8,6 +8,8 @@ const GAP: usize = 2;
 const BAR: usize = 10;
 /// Limit of a text's length; a longer one is cut.
 const TEXT_MAX: usize = 32;
+/// Rows that a terminal of 24 lines shows. In a longer table those that need attention come first.
+const SHORT: usize = 16;
 
 /// A table; its first column names the row.
 #[derive(Default)]
@@ -120,11 +122,14 @@ impl Table {
     pub(super) fn arranged(&self, text: &str, order: Order) -> Vec<&Row> {
         let text = text.to_lowercase();
         let has = |row: &&Row| {
-            row.cells.iter().any(|cell| format!("{} ", cell.text.to_lowercase()).contains(&text))
+            text.is_empty()
+                || row.cells.iter().any(|cell| format!("{} ", cell.text.to_lowercase()).contains(&text))
         };
         let mut rows: Vec<&Row> = self.rows.iter().filter(has).collect();
         if order.column > 0 {
             rows.sort_by(|one, other| one.cells[order.column].order(&other.cells[order.column]));
+        } else if rows.len() > SHORT {
+            rows.sort_by_key(|row| !row.is_trouble);
         }
         if order.is_reversed {
             rows.reverse();
@@ -161,10 +166,11 @@ impl Table {
         {
             columns.remove(least);
         }
-        let is_number = |at: usize| rows.iter().any(|row| row.cells[at].value.is_some());
+        let has_number = |at: usize| rows.iter().any(|row| row.cells[at].value.is_some());
+        let is_number: Vec<bool> = (0..self.columns.len()).map(has_number).collect();
         let line = |cell: &dyn Fn(usize) -> String| {
             let cells = columns.iter().map(|&(at, width)| {
-                if is_number(at) {
+                if is_number[at] {
                     format!("{:>width$}", cell(at))
                 } else {
                     format!("{:<width$}", cut(&cell(at), TEXT_MAX))

@@ -202,7 +202,7 @@ fn members_that_fall_silent_are_named_and_the_rest_is_still_there() {
 #[test]
 fn without_a_terminal_it_is_all_printed() {
     let seen = seen(&[3]);
-    check("once.txt", frame::text(&seen));
+    check("once.txt", frame::text(&seen, 100));
     let json = seen.json();
     assert_eq!(json["nodes"][0]["entries_per_second"], 100);
     assert_eq!(json["nodes"][2]["cpu"], serde_json::Value::Null);
@@ -230,6 +230,54 @@ fn a_group_that_nobody_leads_is_the_worst() {
     assert_eq!(seen.troubles, ["5 groups have no leader"]);
     let states = seen.table(View::Shards).rows.iter().map(|row| (row.cells[1].text.as_str(), row.is_trouble));
     assert!(states.eq([("leaderless", true); 5]));
+}
+
+/// Would take hours if each shard were looked for at each node.
+#[test]
+fn a_large_cluster_begins_with_what_needs_attention() {
+    const NODES: u64 = 1_000;
+    const SHARDS: u64 = 30_000;
+    const LEADERLESS: u64 = 29_123;
+    let info = |node: u64| NodeInfo { node, address: format!("node-{node}:7000"), ..NodeInfo::default() };
+    let shard = |shard: u64| ShardInfo {
+        shard,
+        replicas: (shard..shard + 3).map(|node| node % NODES + 1).collect(),
+        ..ShardInfo::default()
+    };
+    let directory = DirectoryState {
+        members: (1..=NODES).map(info).collect(),
+        shards: (1..=SHARDS).map(shard).collect(),
+        ..directory()
+    };
+    let mut statuses: Vec<NodeStatus> =
+        (1..=NODES).map(|node| NodeStatus { node: Some(info(node)), ..NodeStatus::default() }).collect();
+    statuses[0].groups = said(1, 10).groups.into_iter().filter(|group| load(group.group) == 0).collect();
+    for shard in &directory.shards {
+        let leader = if shard.shard == LEADERLESS { 0 } else { shard.replicas[0] };
+        for node in &shard.replicas {
+            let role = if *node == leader { "Leader" } else { "Follower" }.to_owned();
+            let replica = GroupStatus { group: shard.shard, role, leader, ..GroupStatus::default() };
+            statuses[*node as usize - 1].groups.push(replica);
+        }
+    }
+    statuses[0].directory = Some(directory);
+    let mut heard = ClusterAnswers::new(Vec::new());
+    for (status, node) in statuses.into_iter().zip(1..) {
+        heard.answered(info(node).address, Instant::now(), status);
+    }
+    heard.failed(info(987).address, "it is not reachable".to_owned());
+    let seen = Snapshot::of(&heard, Instant::now(), Timestamp(0));
+
+    for (keys, first) in [("1", ">!node-987 "), ("2", ">!shard 29123 ")] {
+        let screen = drawn(&seen, keys, SMALL);
+        assert!(screen.lines().nth(5).unwrap().starts_with(first), "{screen}");
+    }
+    let text = frame::text(&seen, 100);
+    let after = |header: &str| text.lines().skip_while(|line| !line.starts_with(header)).collect::<Vec<_>>();
+    assert!(after("NODE")[1].starts_with("node-987 "), "{text}");
+    assert!(after("GROUP")[1].starts_with("shard 29123 "), "{text}");
+    assert_eq!(after("GROUP")[101], "... 29902 more, 0 of them not as they should be: --all lists them");
+    assert!(text.lines().count() < 320, "{text}");
 }
 
 #[test]

@@ -7,7 +7,7 @@ use crate::{
     top::table::{Column, Row, Table, bytes, column, count, figure, percent, short_bytes, span, text, time},
 };
 use banyan_proto::v1::{NodeInfo, NodeStatus, ProcessStatus, StorageStatus};
-use std::time::Duration;
+use std::{collections::HashMap, time::Duration};
 
 const COLUMNS: &[Column] = &[
     column("NODE", 0),
@@ -27,21 +27,25 @@ const COLUMNS: &[Column] = &[
 ];
 
 pub(super) fn table(look: &SnapshotSource<'_>) -> Table {
+    let mut lags: HashMap<&str, Option<u64>> = HashMap::new();
+    for replica in look.cluster.groups.iter().flat_map(|group| &group.replicas) {
+        let lag = lags.entry(&replica.node).or_default();
+        *lag = replica.lag.max(*lag);
+    }
+    let lag = |member: &Member| lags.get(member.node.as_str()).copied().flatten();
     let members = look.answers.members().iter().zip(&look.cluster.members);
-    let mut rows: Vec<Row> = members.map(|(info, member)| row(look, info, member)).collect();
+    let mut rows: Vec<Row> = members.map(|(info, member)| row(look, info, member, lag(member))).collect();
     rows.sort_by(|one, other| one.key.cmp(&other.key));
     Table { columns: COLUMNS, rows }
 }
 
-fn row(look: &SnapshotSource<'_>, info: &NodeInfo, member: &Member) -> Row {
+fn row(look: &SnapshotSource<'_>, info: &NodeInfo, member: &Member, lag: Option<u64>) -> Row {
     let voice = look.answers.voice(info.node);
     let status = voice.map(|voice| voice.status());
     let process = status.and_then(|status| status.process.as_ref());
     let storage = status.and_then(|status| status.storage.as_ref());
     let groups_led = status.iter().flat_map(|status| &status.groups).filter(|group| group.role == "Leader");
     let entries = groups_led.filter_map(|group| voice?.rate(of(group.group, |group| group.applied_index)));
-    let replicas = look.cluster.groups.iter().flat_map(|group| &group.replicas);
-    let lag = replicas.filter(|replica| replica.node == member.node).filter_map(|replica| replica.lag).max();
     let sync_us = voice.and_then(|voice| {
         let storage = |figure: fn(&StorageStatus) -> u64| {
             move |status: &NodeStatus| status.storage.as_ref().map(figure)
