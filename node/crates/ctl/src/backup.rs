@@ -13,7 +13,7 @@ use banyan_proto::v1::{CopyRequest, CopyStart, DirectoryState, admin_client::Adm
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use std::{
     cell::RefCell,
-    collections::{BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap, VecDeque},
     future::ready,
     time::Duration,
 };
@@ -125,6 +125,47 @@ impl Job {
     }
 }
 
+/// Jobs that have not begun.
+#[derive(Default)]
+struct Queues {
+    /// By the address of the group's leader; no queue is empty.
+    by_leader: BTreeMap<String, VecDeque<Job>>,
+    leaderless: Vec<Job>,
+}
+
+impl Queues {
+    fn new(jobs: impl IntoIterator<Item = Job>, leaders: &HashMap<u64, &str>) -> Queues {
+        let mut queues = Queues::default();
+        for job in jobs {
+            match leaders.get(&job.group) {
+                Some(leader) => queues.by_leader.entry((*leader).to_owned()).or_default().push_back(job),
+                None => queues.leaderless.push(job),
+            }
+        }
+        queues
+    }
+
+    fn is_empty(&self) -> bool {
+        self.by_leader.is_empty() && self.leaderless.is_empty()
+    }
+
+    /// Takes a job of the free node that has most left, so that all finish at about the same time.
+    fn take(&mut self, busy: &BTreeSet<String>) -> Option<(String, Job)> {
+        let free = self.by_leader.iter_mut().filter(|(leader, _)| !busy.contains(*leader));
+        let (leader, queue) = free.max_by_key(|(_, queue)| queue.len())?;
+        let leader = leader.clone();
+        let job = queue.pop_front()?;
+        if queue.is_empty() {
+            self.by_leader.remove(&leader);
+        }
+        Some((leader, job))
+    }
+
+    fn into_jobs(self) -> impl Iterator<Item = Job> {
+        self.by_leader.into_values().flatten().chain(self.leaderless)
+    }
+}
+
 /// Copies groups from their leaders into files: one of each node at a time, because a node makes one copy at a time. Returns
 /// the parts in the order of the jobs.
 async fn copy_all(
@@ -136,30 +177,27 @@ async fn copy_all(
     let order: HashMap<u64, usize> = jobs.iter().enumerate().map(|(at, job)| (job.group, at)).collect();
     let progress = RefCell::new(Progress::of_bytes(format!("copying {} groups", jobs.len()), 0));
     let (stop, stopped) = watch::channel(false);
-    let mut waiting = jobs;
+    let mut waiting = Queues::new(jobs, &members.leaders());
     let mut parts = Vec::new();
     let mut busy = BTreeSet::new();
     let mut copies = FuturesUnordered::new();
     while !waiting.is_empty() || !copies.is_empty() {
-        let mut at = 0;
-        while copies.len() < COPIES_MAX && at < waiting.len() {
-            match members.leader(waiting[at].group).filter(|leader| !busy.contains(&leader.node)) {
-                Some(leader) => {
-                    busy.insert(leader.node.clone());
-                    let job = waiting.remove(at);
-                    copies.push(async {
-                        let outcome = copy(&leader, &job, draft, &progress, cluster, stopped.clone()).await;
-                        (leader, job, outcome)
-                    });
-                }
-                None => at += 1,
-            }
+        while copies.len() < COPIES_MAX
+            && let Some((address, job)) = waiting.take(&busy)
+        {
+            let leader = members.at(&address);
+            busy.insert(address);
+            copies.push(async {
+                let outcome = copy(&leader, &job, draft, &progress, cluster, stopped.clone()).await;
+                (leader, job, outcome)
+            });
         }
         let Some((leader, mut job, outcome)) = copies.next().await else {
             // All others have no leader.
-            waiting.iter_mut().try_for_each(|job| job.failed(CtlError::NoLeader(job.group)))?;
+            waiting.leaderless.iter_mut().try_for_each(|job| job.failed(CtlError::NoLeader(job.group)))?;
             sleep(PAUSE).await;
             members.ask().await;
+            waiting = Queues::new(waiting.into_jobs(), &members.leaders());
             continue;
         };
         busy.remove(&leader.node);
@@ -172,9 +210,9 @@ async fn copy_all(
                     copies.for_each(|_| ready(())).await;
                     return Err(error);
                 }
-                waiting.push(job);
                 sleep(PAUSE).await;
                 members.ask().await;
+                waiting = Queues::new(waiting.into_jobs().chain([job]), &members.leaders());
             }
         }
     }
@@ -249,4 +287,29 @@ async fn asked(
     group: u64,
 ) -> Result<Streaming<banyan_proto::v1::CopyPiece>, Status> {
     Ok(admin.copy(CopyRequest { group, own_replica: false }).await?.into_inner())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Would take hours if each job that waits were looked at after each copy.
+    #[test]
+    fn nodes_copy_side_by_side_each_one_group_at_a_time() {
+        let nodes = ["a:7000", "b:7000", "c:7000"];
+        let leaders: HashMap<u64, &str> = (1..=99_999).zip(nodes.into_iter().cycle()).collect();
+        let jobs = (1..=100_000).map(|group| Job::new(group, None, String::new()));
+        let mut queues = Queues::new(jobs, &leaders);
+        let mut copied = BTreeSet::new();
+        for _ in 0..33_333 {
+            let mut busy = BTreeSet::new();
+            while let Some((leader, job)) = queues.take(&busy) {
+                assert_eq!(leader, leaders[&job.group]);
+                assert!(busy.insert(leader) && copied.insert(job.group));
+            }
+            assert_eq!(busy.len(), nodes.len());
+        }
+        assert!(!queues.is_empty(), "a group without a leader still waits");
+        assert_eq!(queues.into_jobs().map(|job| job.group).collect::<Vec<_>>(), [100_000]);
+    }
 }

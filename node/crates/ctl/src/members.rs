@@ -1,9 +1,9 @@
 //! All members of the cluster, asked at once: each reports its own state and that of the groups that it leads.
 
 use crate::{CtlError, NodeArguments, TIMEOUT};
-use banyan_client::cluster::{self, leader};
+use banyan_client::cluster;
 use banyan_proto::v1::{DirectoryState, NodeStatus};
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use tokio::task::JoinSet;
 
 /// The members of the cluster and the latest answer of each.
@@ -50,8 +50,22 @@ impl<'a> Members<'a> {
         self.directory.clone()
     }
 
-    /// Returns the member that reports to lead a group, in the newest term.
-    pub(crate) fn leader(&self, group: u64) -> Option<NodeArguments> {
-        leader(&self.answers, group).map(|(_, node)| self.node.at(&node.address))
+    /// Returns for each group the address of the member that reports to lead it in the newest term.
+    pub(crate) fn leaders(&self) -> HashMap<u64, &str> {
+        let mut leaders: Vec<_> = self
+            .answers
+            .iter()
+            .filter_map(|status| Some((status.node.as_ref()?, &status.groups)))
+            .flat_map(|(node, groups)| groups.iter().map(move |group| (group, node)))
+            .filter(|(group, _)| group.role == "Leader")
+            .collect();
+        // The newest term comes last, and stays in the map.
+        leaders.sort_by_key(|(group, _)| group.term);
+        leaders.into_iter().map(|(group, node)| (group.group, node.address.as_str())).collect()
+    }
+
+    /// Returns the arguments that reach a member.
+    pub(crate) fn at(&self, address: &str) -> NodeArguments {
+        self.node.at(address)
     }
 }
