@@ -1,5 +1,6 @@
-//! A live stream ends soon after its reader has lost the right to read. And a subscription in a sleeping shard ends soon after its subscriber has lost the right to read, although the accessRight is in
-//! another shard, and although the leader that should tell of it is killed.
+//! Live streams and subscriptions end soon after their reader has lost the right to read: although their shard sleeps,
+//! although the accessRight is in another shard or on other nodes, and although the leader that should tell of it is
+//! killed.
 
 use std::time::{Duration, Instant};
 
@@ -16,6 +17,7 @@ use tokio::time::{sleep, timeout};
 use crate::support::{alone, cluster, expect};
 
 const WITHIN: Duration = Duration::from_secs(20);
+const REPLICAS: usize = 3;
 const OWNER: &str = "/m2m/applications/owner";
 const READER: &str = "/m2m/applications/reader";
 
@@ -28,26 +30,48 @@ fn right(id: Option<&str>, readers: &[&str]) -> String {
     body::access_right(id, &permissions, &[own])
 }
 
-/// Creates an application under a new right, in another shard than that, and subscribes to it as the reader.
-async fn subscribe(cluster: &Cluster, subscriber: &Subscriber, name: &str, holder: &str) -> String {
-    let mut owner = cluster.device(OWNER);
+/// Creates a right of the owner by which the holder may read, and returns its URI.
+async fn grant(cluster: &Cluster, name: &str, holder: &str) -> String {
     let rights = format!("{OWNER}/accessRights");
+    let mut owner = cluster.device(OWNER).with_timeout(WITHIN);
     expect("right", 201, owner.create(&rights, &right(Some(name), &[holder])).await);
-    let uri = format!("{rights}/{name}");
+    format!("{rights}/{name}")
+}
+
+/// Creates an application under a right, far from that, and returns its path: in another shard, and where there are
+/// more nodes than replicas, with a leader that has no replica of the right.
+async fn application_apart(cluster: &Cluster, name: &str, right: &str) -> String {
     let shard = cluster.shard(OWNER).await;
-    for number in 0.. {
+    for number in 0..100 {
         let id = format!("{name}{number}");
         let path = format!("/m2m/applications/{id}");
-        expect("data", 201, owner.create("/m2m/applications", &body::application(&id, Some(&uri))).await);
-        if cluster.shard(&path).await != shard {
-            let subscription = body::subscription("s", &subscriber.contact(&format!("/{name}")));
-            let subscriptions = format!("{path}/subscriptions");
-            expect("subscribe", 201, cluster.device(READER).create(&subscriptions, &subscription).await);
-            let first = subscriber.wait(&format!("/{name}"), WITHIN, |all| !all.is_empty()).await;
-            assert!(first.is_ok(), "{name}: the first notify");
-            break;
+        if cluster.shard(&path).await == shard {
+            continue;
         }
+        if cluster.len() > REPLICAS && leader_holds(cluster, &path, shard).await {
+            continue;
+        }
+        let mut owner = cluster.device(OWNER).with_timeout(WITHIN);
+        expect("data", 201, owner.create("/m2m/applications", &body::application(&id, Some(right))).await);
+        return path;
     }
+    panic!("no shard is apart from shard {shard}");
+}
+
+/// True if the leader of a path's shard has a replica of another shard.
+async fn leader_holds(cluster: &Cluster, path: &str, shard: u64) -> bool {
+    let status = cluster.status(cluster.leader(path).await).await.expect("the leader answers");
+    status.groups.iter().any(|group| group.group == shard)
+}
+
+/// Creates an application under a new right, and subscribes to it as the reader. Returns the right's URI.
+async fn subscribe(cluster: &Cluster, subscriber: &Subscriber, name: &str, holder: &str) -> String {
+    let uri = grant(cluster, name, holder).await;
+    let subscriptions = format!("{}/subscriptions", application_apart(cluster, name, &uri).await);
+    let subscription = body::subscription("s", &subscriber.contact(&format!("/{name}")));
+    expect("subscribe", 201, cluster.device(READER).create(&subscriptions, &subscription).await);
+    let first = subscriber.wait(&format!("/{name}"), WITHIN, |all| !all.is_empty()).await;
+    assert!(first.is_ok(), "{name}: the first notify");
     uri
 }
 
@@ -62,9 +86,7 @@ async fn wait_for_end(subscriber: &Subscriber, name: &str, lost: Instant) {
 /// Opens the live stream of a new container, which the reader may read.
 async fn watch(cluster: &Cluster, right: &str) -> AnswerBody {
     let mut owner = cluster.device(OWNER).with_timeout(WITHIN);
-    let path = "/m2m/applications/watched";
-    let application = body::application("watched", Some(right));
-    expect("watched", 201, owner.create("/m2m/applications", &application).await);
+    let path = application_apart(cluster, "watched", right).await;
     let containers = format!("{path}/containers");
     expect("container", 201, owner.create(&containers, &body::container("data", Some(right), None)).await);
     let client = Client::new(ClientConfig::default());
@@ -84,8 +106,8 @@ async fn watch(cluster: &Cluster, right: &str) -> AnswerBody {
     }
 }
 
-/// Reads a live stream until it ends.
-async fn read_to_end(mut stream: AnswerBody) -> String {
+/// Reads a live stream until it ends for lack of the right.
+async fn wait_for_end_of_stream(mut stream: AnswerBody, lost: Instant) {
     let mut text = Vec::new();
     let reading = async {
         while let Some(part) = stream.next().await.expect("the edge lives") {
@@ -93,7 +115,11 @@ async fn read_to_end(mut stream: AnswerBody) -> String {
         }
     };
     timeout(WITHIN, reading).await.expect("the stream ends");
-    String::from_utf8(text).expect("text")
+    let text = String::from_utf8(text).expect("text");
+    // Whoever may not discover a resource does not learn that it exists.
+    let end = "event: end\ndata: {\"reason\":\"no such resource\",\"status\":404}\n\n";
+    assert!(text.ends_with(end), "{text}");
+    eprintln!("the live stream ended {:?} after the loss", lost.elapsed());
 }
 
 async fn revoke(owner: &mut Device, uri: &str) -> Instant {
@@ -118,16 +144,10 @@ fn a_lost_right_ends_a_subscription_that_sleeps() {
         expect("group", 201, reader.create(&groups, &readers).await);
         let subscriber = Subscriber::start().await;
 
-        let rights = format!("{OWNER}/accessRights");
-        expect("right", 201, owner.create(&rights, &right(Some("watched"), &[READER])).await);
-        let watched = format!("{rights}/watched");
+        let watched = grant(&cluster, "watched", READER).await;
         let stream = watch(&cluster, &watched).await;
         let lost = revoke(&mut owner, &watched).await;
-        let text = read_to_end(stream).await;
-        // Whoever may not discover a resource does not learn that it exists.
-        let end = "event: end\ndata: {\"reason\":\"no such resource\",\"status\":404}\n\n";
-        assert!(text.ends_with(end), "{text}");
-        eprintln!("the live stream ended {:?} after the loss", lost.elapsed());
+        wait_for_end_of_stream(stream, lost).await;
 
         let changed = subscribe(&cluster, &subscriber, "changed", READER).await;
         let deleted = subscribe(&cluster, &subscriber, "deleted", READER).await;
@@ -151,5 +171,41 @@ fn a_lost_right_ends_a_subscription_that_sleeps() {
         let lost = revoke(&mut owner, &killed).await;
         cluster.kill_node(leader);
         wait_for_end(&subscriber, "killed", lost).await;
+    });
+}
+
+/// Waits until all replicas of all shards sleep, in a cluster of any size.
+async fn wait_asleep(cluster: &Cluster) {
+    let start = Instant::now();
+    while cluster.asleep().await != cluster.shards() * REPLICAS as u64 {
+        assert!(start.elapsed() < WITHIN, "{} replicas sleep", cluster.asleep().await);
+        sleep(POLL).await;
+    }
+}
+
+/// The leaders of the subscription and of the stream cannot see the change in a replica of their own: only the message to
+/// the right's dependents tells them.
+#[test]
+fn a_lost_right_is_told_to_nodes_without_a_replica_of_it() {
+    alone(Duration::from_secs(120), || async {
+        let config =
+            Config { nodes: 5, edges: 1, shards: 10, hibernate_after_ms: Some(600), ..Config::default() };
+        let cluster = cluster(config).await;
+        let mut owner = cluster.device(OWNER).with_timeout(WITHIN);
+        for name in ["owner", "reader"] {
+            let application = body::application(name, None);
+            expect("register", 201, owner.create("/m2m/applications", &application).await);
+        }
+        let subscriber = Subscriber::start().await;
+        let changed = subscribe(&cluster, &subscriber, "changed", READER).await;
+        wait_asleep(&cluster).await;
+        let lost = revoke(&mut owner, &changed).await;
+        wait_for_end(&subscriber, "changed", lost).await;
+
+        let watched = grant(&cluster, "watched", READER).await;
+        let stream = watch(&cluster, &watched).await;
+        wait_asleep(&cluster).await;
+        let lost = revoke(&mut owner, &watched).await;
+        wait_for_end_of_stream(stream, lost).await;
     });
 }
