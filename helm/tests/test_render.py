@@ -103,6 +103,7 @@ def test_a_load_balancer_gets_one_protocol(mixed, services):
     (5, "ab", [3, 2], ["a-0", "b-0", "a-1"]),
     (3, "a", [3], ["a-0", "a-1", "a-2"]),
     (2, "ab", [1, 1], ["a-0", "b-0"]),
+    (1000, "abc", [334, 333, 333], ["a-0", "b-0", "c-0"]),
 ])
 def test_nodes_are_divided_over_zones(replicas, zones, nodes, founders):
     objects = render.render({"node": {"replicas": replicas, "zones": list(zones)}})
