@@ -83,8 +83,8 @@ pub(super) fn text(snapshot: &Snapshot, rows_max: usize) -> String {
         if rows.len() > rows_max {
             rows.sort_by_key(|row| !row.is_trouble);
         }
-        let (shown, rest) = rows.split_at(rows.len().min(rows_max));
-        let (header, lines) = table.lines(shown, usize::MAX / 2);
+        let (first_rows, rest) = rows.split_at(rows.len().min(rows_max));
+        let (header, lines) = table.lines(first_rows, usize::MAX / 2);
         text.push_str(&format!("\n{header}\n"));
         lines.iter().for_each(|line| text.push_str(&format!("{line}\n")));
         if !rest.is_empty() {
