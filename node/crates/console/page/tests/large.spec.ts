@@ -17,7 +17,7 @@ function member(node: number): Member {
   const answers = node >= SILENT;
   const disk = answers ? { disk_bytes: 2 ** 35, free_bytes: 2 ** 38 } : { disk_bytes: null, free_bytes: null };
   const load = { replicas: 300, leaving: 0, leads: answers ? 100 : 0 };
-  return { node: number(node), address: address(node), zone: "abc"[node % 3]!, release: "0.3.0", state: "member", answers, not_ready: null, ...load, ...disk };
+  return { node: number(node), address: address(node), zone: "abc".charAt(node % 3), release: "0.3.0", state: "member", answers, not_ready: null, ...load, ...disk };
 }
 
 const holders = (shard: number) => [0, 1, 2].map(step => (shard + step) % NODES);
