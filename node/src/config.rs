@@ -91,8 +91,8 @@ pub struct Config {
     /// is away. Default 0: it stops at once.
     pub majority_wait_ms: u64,
     /// Replicas with metrics of their own. A node that has more reports those that need a hand first, then the busy
-    /// ones. Default 1,024.
-    pub metrics_groups_max: usize,
+    /// ones. Default: all in a cluster of up to 1,024 shards, 16 in a larger one.
+    pub metrics_groups_max: Option<usize>,
     /// Settings for consensus.
     pub raft: Raft,
     /// Settings for the placement of shards.
@@ -134,7 +134,7 @@ impl Default for Config {
             worker_threads: 0,
             step_down_timeout_ms: 4_000,
             majority_wait_ms: 0,
-            metrics_groups_max: 1_024,
+            metrics_groups_max: None,
             raft: Raft::default(),
             placement: Placement::default(),
             storage: Storage::default(),

@@ -536,6 +536,8 @@ async fn grow(cluster: &mut Cluster) {
     // The founders have all replicas at first, and each sends a few at a time.
     let sent = replicas / (FOUNDERS * Placement::default().moves_per_node_max) as u64;
     assert!(grown.time <= Duration::from_secs(5 + replicas / nodes * 2 + sent), "{grown:?}");
+    // The work of moving the replicas, and of hearing of it once a second.
+    assert!(grown.steps <= 1_000 * replicas + 300 * nodes * grown.time.as_secs(), "{grown:?}");
     sleep(Duration::from_secs(30)).await;
     cluster.talk("calmed down");
 }
@@ -551,6 +553,8 @@ async fn rest(cluster: &mut Cluster) {
     // All others only look whether the nodes are there with which they share shards.
     let peers = (nodes - 1).min(2 * replicas / nodes + 2);
     assert!(rest.frames <= seconds * (10 * nodes + 3 * nodes * peers), "{rest:?}");
+    // Sleeping shards take no steps, so a node is as busy in a large cluster as in a small one.
+    assert!(rest.steps <= seconds * nodes * (100 + 10 * peers), "{rest:?}");
 }
 
 async fn lose_zone(cluster: &mut Cluster) {
@@ -581,6 +585,7 @@ async fn start_again(cluster: &mut Cluster) {
     cluster.wait_until(Cluster::is_led).await;
     let started = cluster.talk("started again");
     assert!(started.time <= Duration::from_secs(5), "{started:?}");
+    assert!(started.steps <= 300 * (nodes + replicas), "{started:?}");
 
     cluster.settle().await;
     let returned = cluster.talk("the zone has its share again");

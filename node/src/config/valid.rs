@@ -16,7 +16,7 @@ pub struct ValidConfig {
     pub tls: Option<Tls>,
     pub step_down_timeout: Duration,
     pub majority_wait: Duration,
-    pub metrics_groups_max: usize,
+    pub metrics_groups_max: Option<usize>,
     pub directory: directory::Config,
     pub raft: banyan_raft::Config,
     pub storage: banyan_storage::Config,

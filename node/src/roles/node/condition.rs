@@ -51,7 +51,7 @@ pub(super) struct NodeMonitor {
     pub(super) rights: Arc<RightsCache>,
     pub(super) certificates: Certificates,
     /// Groups that have metrics of their own.
-    pub(super) metrics_groups_max: usize,
+    pub(super) metrics_groups_max: Option<usize>,
     pub(super) started: Instant,
 }
 

@@ -51,7 +51,8 @@ impl NodeMonitor {
         let asleep = groups.iter().filter(|group| group.asleep).count();
         page.gauge("groups_asleep", "Replicas of this node that are idle and sleep.", asleep)?;
         let me = self.directory.node();
-        keep_notable(&mut groups, self.metrics_groups_max, me);
+        let shards = self.directory.views().borrow().as_ref().map_or(0, |view| view.map.shards.shards.len());
+        keep_notable(&mut groups, self.metrics_groups_max.unwrap_or_else(|| default_groups_max(shards)), me);
         for (name, help, value) in PER_GROUP {
             page.gauges(name, help, by("group", groups.iter().map(|group| (group.group.0, value(group)))))?;
         }
@@ -175,6 +176,11 @@ impl NodeMonitor {
     }
 }
 
+/// Returns the number of replicas with series of their own in a cluster of so many shards, unless a setting says it.
+fn default_groups_max(shards: usize) -> usize {
+    if shards <= 1_024 { usize::MAX } else { 16 }
+}
+
 /// Keeps the groups whose own figures say most: those that need a hand, then those that are awake.
 fn keep_notable(groups: &mut Vec<GroupStatus>, groups_max: usize, me: NodeId) {
     if groups.len() > groups_max {
@@ -228,5 +234,16 @@ mod tests {
         assert_eq!(kept(5), [0, 4, 7, 8, 9]);
         assert_eq!(kept(3), [7, 8, 9]);
         assert_eq!(kept(0), [0; 0]);
+    }
+
+    #[test]
+    fn a_large_cluster_has_few_series_unless_a_setting_wants_more() {
+        let reported = |shards: u64| {
+            let group = |number| GroupStatus { group: GroupId(number), ..GroupStatus::default() };
+            let mut groups: Vec<GroupStatus> = (0..=shards).map(group).collect();
+            keep_notable(&mut groups, default_groups_max(usize::try_from(shards).unwrap()), NodeId(1));
+            groups.len()
+        };
+        assert_eq!([reported(1_024), reported(1_025)], [1_025, 16]);
     }
 }

@@ -78,8 +78,9 @@ impl Activity {
     }
 
     /// Runs the service for a request of this connection.
-    pub(super) async fn scope<F: Future>(self: Arc<Activity>, handling: F) -> F::Output {
-        CONNECTION.scope(self, handling).await
+    // Not async: that would hold the future twice, and it is copied for each request.
+    pub(super) fn scope<F: Future>(self: Arc<Activity>, handling: F) -> impl Future<Output = F::Output> {
+        CONNECTION.scope(self, handling)
     }
 
     /// Returns the time since the connection is idle; `None` while a request is handled.

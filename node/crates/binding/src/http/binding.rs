@@ -31,7 +31,8 @@ use crate::{
 };
 use banyan_codec::{Edition, Limits, readings::Writer};
 use banyan_model::{
-    Entity, Method, Path, Refusal, ResponsePrimitive, Scl, StatusCode, channel, primitive::ReferencePoint,
+    Entity, Method, Path, Refusal, RequestPrimitive, ResponsePrimitive, Scl, StatusCode, channel,
+    primitive::ReferencePoint,
 };
 use head::method_of;
 use http::{Request, request::Parts};
@@ -169,71 +170,96 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         context: &mut ResponseContext,
     ) -> Answer {
         let claims = Claims::from(&head.headers);
+        // The rare cases are boxed, because this future is copied several times for each request.
         match self.read(head, &claims, body, peer, context).await {
             Err(refused) => Answer::Ours((*refused).into()),
-            Ok(ParsedRequest::Elsewhere { uri, entity, via, body }) => match self.handler.route(uri).await {
-                Ok(hop) => self.pass_on(&hop, head, body.as_ref(), &entity, &via).await,
-                Err(refusal) => Answer::Ours(ResponsePrimitive::from(refusal).into()),
-            },
-            Ok(ParsedRequest::Held { request, delay, body: _share }) => {
-                Answer::Ours(self.held_connections.answer(&self.handler, request, delay, peer).await)
+            Ok(ParsedRequest::Elsewhere { uri, entity, via, body }) => {
+                Box::pin(async {
+                    match self.handler.route(uri).await {
+                        Ok(hop) => self.pass_on(&hop, head, body.as_ref(), &entity, &via).await,
+                        Err(refusal) => Answer::Ours(ResponsePrimitive::from(refusal).into()),
+                    }
+                })
+                .await
             }
+            Ok(ParsedRequest::Held { request, delay, body: _share }) => Answer::Ours(
+                Box::pin(self.held_connections.answer(&self.handler, request, delay, peer)).await,
+            ),
             Ok(ParsedRequest::Ours { request, body, readings }) => {
                 let answer = match readings {
-                    Some(ReadingsPart::Selected { selection, format }) => {
-                        let container = request.target.parent().unwrap_or_default();
-                        let writer = Writer::new(format, selection.every.is_some());
-                        match self.handler.readings(request, selection).await {
-                            Ok(lines) => {
-                                let response = readings::response(lines, writer, &container, head, context);
-                                return Answer::Whole(response);
-                            }
-                            Err(answer) => answer.into(),
-                        }
+                    Some(readings) => {
+                        Box::pin(self.answer_readings(request, readings, head, peer, context)).await
                     }
-                    Some(ReadingsPart::Live(selection)) => {
-                        let requester = Requester {
-                            identity: Arc::clone(&self.identity),
-                            peer: peer.clone(),
-                            headers: head.headers.clone(),
-                            entity: request.requesting_entity.clone(),
-                        };
-                        match self.handler.watch(request, selection).await {
-                            Ok(events) => {
-                                let interval = self.config.comment_interval;
-                                return Answer::Whole(events::response(events, requester, interval, context));
-                            }
-                            Err(answer) => answer.into(),
-                        }
-                    }
-                    Some(ReadingsPart::New(batch)) => {
-                        context.prefer_json();
-                        let Exchange { response, .. } = self.handler.exchange(request, peer).await;
-                        match batch {
-                            Some(batch) => readings::receipt(response, &batch).into(),
-                            None => response.into(),
-                        }
-                    }
-                    None => self.handler.exchange(request, peer).await,
+                    None => Answer::Ours(self.handler.exchange(request, peer).await),
                 };
-                let Some(uri) = &answer.response.retarget else { return Answer::Ours(answer) };
-                let hop = if uri.starts_with('/') {
-                    match self.handler.route(uri.clone()).await {
-                        Ok(hop) => hop,
-                        Err(refusal) => return Answer::Ours(ResponsePrimitive::from(refusal).into()),
-                    }
-                } else {
-                    Hop { uri: uri.clone(), host: None, channel: None }
-                };
-                // Determined again instead of kept, because hardly any request is passed on.
-                let entity = self.requesting_entity(peer, &claims).await;
-                let requester =
-                    entity.and_then(|entity| Ok((entity, via::without_loop(&self.config.scl, &claims)?)));
-                match requester {
-                    Ok((entity, via)) => self.pass_on(&hop, head, body.as_ref(), &entity, &via).await,
-                    Err(refusal) => Answer::Ours(ResponsePrimitive::from(refusal).into()),
+                match answer {
+                    Answer::Ours(Exchange {
+                        response: ResponsePrimitive { retarget: Some(uri), .. },
+                        ..
+                    }) => Box::pin(self.retarget(uri, head, body.as_ref(), peer)).await,
+                    answer => answer,
                 }
             }
+        }
+    }
+
+    async fn answer_readings(
+        &self,
+        request: RequestPrimitive,
+        readings: ReadingsPart,
+        head: &Parts,
+        peer: &Peer,
+        context: &mut ResponseContext,
+    ) -> Answer {
+        match readings {
+            ReadingsPart::Selected { selection, format } => {
+                let container = request.target.parent().unwrap_or_default();
+                let writer = Writer::new(format, selection.every.is_some());
+                match self.handler.readings(request, selection).await {
+                    Ok(lines) => Answer::Whole(readings::response(lines, writer, &container, head, context)),
+                    Err(answer) => Answer::Ours(answer.into()),
+                }
+            }
+            ReadingsPart::Live(selection) => {
+                let requester = Requester {
+                    identity: Arc::clone(&self.identity),
+                    peer: peer.clone(),
+                    headers: head.headers.clone(),
+                    entity: request.requesting_entity.clone(),
+                };
+                let interval = self.config.comment_interval;
+                match self.handler.watch(request, selection).await {
+                    Ok(events) => Answer::Whole(events::response(events, requester, interval, context)),
+                    Err(answer) => Answer::Ours(answer.into()),
+                }
+            }
+            ReadingsPart::New(batch) => {
+                context.prefer_json();
+                let Exchange { response, .. } = self.handler.exchange(request, peer).await;
+                Answer::Ours(match batch {
+                    Some(batch) => readings::receipt(response, &batch).into(),
+                    None => response.into(),
+                })
+            }
+        }
+    }
+
+    /// Passes a request on to the address that the tree has named.
+    async fn retarget(&self, uri: String, head: &Parts, body: Option<&BufferedBody>, peer: &Peer) -> Answer {
+        let next = async {
+            let hop = if uri.starts_with('/') {
+                self.handler.route(uri).await?
+            } else {
+                Hop { uri, host: None, channel: None }
+            };
+            // Determined again instead of kept, because hardly any request is passed on.
+            let claims = Claims::from(&head.headers);
+            let entity = self.requesting_entity(peer, &claims).await?;
+            Ok::<_, Refusal>((hop, entity, via::without_loop(&self.config.scl, &claims)?))
+        };
+        match next.await {
+            Ok((hop, entity, via)) => self.pass_on(&hop, head, body, &entity, &via).await,
+            Err(refusal) => Answer::Ours(ResponsePrimitive::from(refusal).into()),
         }
     }
 

@@ -130,7 +130,8 @@ impl Forwarder {
         }
         let is_mid = request.reference_point == ReferencePoint::Mid;
         if let Some(registrations) = self.registrations.as_ref().filter(|_| is_mid) {
-            return self.answer_over_mid(registrations, request, peer).await;
+            // Boxed, like the polls below, so that other requests do not carry the size of this future.
+            return Box::pin(self.answer_over_mid(registrations, request, peer)).await;
         }
         match self.check_own_link(&request, peer) {
             Ok(()) => self.answer(request).await,
@@ -205,7 +206,7 @@ impl Forwarder {
     async fn answer(&self, request: RequestPrimitive) -> Exchange {
         let is_read = request.method == Method::Retrieve;
         match channel::polled_at(&request.target).filter(|_| is_read) {
-            Some(channel) => self.polls.poll(&self.client, channel, request).await,
+            Some(channel) => Box::pin(self.polls.poll(&self.client, channel, request)).await,
             // An answer that is stored for later must be complete.
             None if is_read && request.correlation.is_none() => self.retrieve(request).await,
             None => self.handle(request).await.into(),

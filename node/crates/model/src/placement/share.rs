@@ -11,12 +11,13 @@ pub struct SlotHistogram {
     first: Slot,
     last: Slot,
     parts: Vec<u64>,
+    total: u64,
 }
 
 impl SlotHistogram {
     /// Creates an empty histogram for a shard with these slots.
     pub fn new(first: Slot, last: Slot) -> SlotHistogram {
-        SlotHistogram { first, last, parts: vec![0; PARTS] }
+        SlotHistogram { first, last, parts: vec![0; PARTS], total: 0 }
     }
 
     /// Returns true if the histogram is for these slots.
@@ -29,17 +30,19 @@ impl SlotHistogram {
         if self.first <= slot && slot <= self.last {
             let at = u128::from(slot.0 - self.first.0) * PARTS as u128 / self.width();
             self.parts[usize::try_from(at).unwrap_or(PARTS).min(PARTS - 1)] += amount;
+            self.total += amount;
         }
     }
 
     /// Halves all counts, so that older values weigh less.
     pub fn fade(&mut self) {
         self.parts.iter_mut().for_each(|part| *part /= 2);
+        self.total = self.parts.iter().sum();
     }
 
     /// Returns the sum of all counts.
     pub fn total(&self) -> u64 {
-        self.parts.iter().sum()
+        self.total
     }
 
     /// Returns the slot that best divides the total into halves, and the percentage below it. If the shard has at least

@@ -1,16 +1,55 @@
 //! Paths inside one SCL, relative to sclBase, and the subtree that each one belongs to.
 
 use crate::ResourceType;
-use std::{fmt, sync::Arc};
+use std::{
+    cmp::Ordering,
+    fmt,
+    hash::{Hash, Hasher},
+    sync::Arc,
+};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// A path below sclBase: percent-decoded segments, none empty. The empty path is sclBase itself. A segment may contain
 /// a slash (`members/%2Fm2m%2Fx` names an entry by its value); the name of a resource may not. At most `SEGMENTS_MAX`
 /// segments of at most `SEGMENT_BYTES_MAX` octets.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+#[derive(Clone, Default)]
 pub struct Path {
-    /// Shared, because every stored resource and many messages hold copies.
-    segments: Arc<Vec<String>>,
+    /// Shared, because every stored resource and many messages hold copies. A path shares them with its ancestors, too.
+    shared: Arc<Vec<String>>,
+    /// Number of the shared segments that belong to this path.
+    length: usize,
+}
+
+impl PartialEq for Path {
+    fn eq(&self, other: &Path) -> bool {
+        self.segments() == other.segments()
+    }
+}
+
+impl Eq for Path {}
+
+impl PartialOrd for Path {
+    fn partial_cmp(&self, other: &Path) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Ord for Path {
+    fn cmp(&self, other: &Path) -> Ordering {
+        self.segments().cmp(other.segments())
+    }
+}
+
+impl Hash for Path {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.segments().hash(state);
+    }
+}
+
+impl fmt::Debug for Path {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Path").field("segments", &self.segments()).finish()
+    }
 }
 
 /// Maximum number of segments of a path.
@@ -80,46 +119,47 @@ impl Path {
 
     /// Creates a path from decoded segments without checking them; they must come from a path that was parsed before.
     pub fn from_segments(segments: Vec<String>) -> Path {
-        Path { segments: Arc::new(segments) }
+        Path { length: segments.len(), shared: Arc::new(segments) }
     }
 
     /// Returns true if `parse` could have returned this path: its segments and their number are within the limits.
     pub fn is_sound(&self) -> bool {
-        self.segments.len() <= SEGMENTS_MAX && self.segments.iter().all(|segment| is_sound(segment))
+        self.segments().len() <= SEGMENTS_MAX && self.segments().iter().all(|segment| is_sound(segment))
     }
 
     /// Returns the decoded segments.
     pub fn segments(&self) -> &[String] {
-        &self.segments
+        &self.shared[..self.length]
     }
 
     /// Returns the decoded segments; copies them only if others have the path, too.
     pub fn into_segments(self) -> Vec<String> {
-        Arc::unwrap_or_clone(self.segments)
+        let mut segments = Arc::unwrap_or_clone(self.shared);
+        segments.truncate(self.length);
+        segments
     }
 
     /// Returns the path one segment down. The segment must be decoded.
     pub fn child(&self, segment: impl Into<String>) -> Path {
-        let mut segments = Vec::with_capacity(self.segments.len() + 1);
-        segments.extend_from_slice(&self.segments);
+        let mut segments = Vec::with_capacity(self.segments().len() + 1);
+        segments.extend_from_slice(self.segments());
         segments.push(segment.into());
         Path::from_segments(segments)
     }
 
     /// Returns the path one segment up; `None` for sclBase.
     pub fn parent(&self) -> Option<Path> {
-        let (_, rest) = self.segments.split_last()?;
-        Some(Path::from_segments(rest.to_vec()))
+        Some(Path { length: self.length.checked_sub(1)?, shared: Arc::clone(&self.shared) })
     }
 
     /// Returns the last segment.
     pub fn name(&self) -> Option<&str> {
-        self.segments.last().map(String::as_str)
+        self.segments().last().map(String::as_str)
     }
 
     /// Returns true if `self` is `ancestor` or below it.
     pub fn is_below_or_at(&self, ancestor: &Path) -> bool {
-        self.segments.starts_with(ancestor.segments.as_slice())
+        self.segments().starts_with(ancestor.segments())
     }
 
     /// Returns the subtree that owns this path.
@@ -137,7 +177,7 @@ impl Path {
 
     /// Returns collection and name of the subtree's root; `None` for sclBase's own subtree.
     fn root(&self) -> Option<(&'static str, &str)> {
-        let [collection, name, ..] = self.segments.as_slice() else { return None };
+        let [collection, name, ..] = self.segments() else { return None };
         let at = ROOT_COLLECTIONS.iter().position(|known| known == collection)?;
         let is_name = !is_collections_own(ROOT_COLLECTION_TYPES[at], name);
         is_name.then_some((ROOT_COLLECTIONS[at], name.as_str()))
@@ -145,12 +185,12 @@ impl Path {
 
     /// Returns true if subtrees of other slots are below this path: for sclBase and its collections.
     pub fn holds_subtrees(&self) -> bool {
-        self.segments.is_empty() || self.root_collection().is_some()
+        self.segments().is_empty() || self.root_collection().is_some()
     }
 
     /// Returns the name of the root collection at this path, if it is one.
     pub fn root_collection(&self) -> Option<&'static str> {
-        let [only] = self.segments.as_slice() else { return None };
+        let [only] = self.segments() else { return None };
         ROOT_COLLECTIONS.into_iter().find(|collection| collection == only)
     }
 }
@@ -159,7 +199,7 @@ impl fmt::Display for Path {
     /// Writes `/applications/a%20b`; nothing for sclBase. With the path of sclBase in front it is an address.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut encoded = String::new();
-        for segment in self.segments.iter() {
+        for segment in self.segments().iter() {
             encoded.push('/');
             push_encoded(segment, &mut encoded);
         }
