@@ -6,6 +6,7 @@ project = "Banyan"
 extensions = ["myst_parser"]
 root_doc = "docs/README"
 include_patterns = ["README.md", "CHANGELOG.md", "helm/banyan/README.md", "docs/*.md", "docs/*/*.md", "docs/standard/onem2m/*.md", "docs/clients/*/README.md", "cluster-tests/README.md", "cluster-tests/**/README.md", "helm/tests/README.md", "node/crates/model/tables/README.md"]
+exclude_patterns = ["**/.tools"]
 highlight_language = "text"
 # Links to headings are checked down to this level.
 myst_heading_anchors = 4

@@ -307,6 +307,23 @@ edge:
       # @schema {free: service}
       # -- Any other field of its spec, as of `edge.service.spec`.
       spec: {}
+  # And CoAP, for UDP alone.
+  coap:
+    # -- Takes [CoAP and LwM2M](../../docs/coap.md) over DTLS at port 5684.
+    enabled: false
+    # -- Plain CoAP at port 5683, too. Passwords and tokens can be read on the way there.
+    plaintext: false
+    # -- A table of further [resources of LwM2M](../../docs/coap.md#values): `--set-file edge.coap.resources=FILE`.
+    resources: ""
+    service:
+      # @schema {enum: [ClusterIP, NodePort, LoadBalancer]}
+      # -- Type of the Service.
+      type: LoadBalancer
+      # -- Its annotations.
+      annotations: {}
+      # @schema {free: service}
+      # -- Any other field of its spec, as of `edge.service.spec`. A session of DTLS lives at one edge: keep `sessionAffinity`.
+      spec: {sessionAffinity: ClientIP}
   service:
     # @schema {enum: [ClusterIP, NodePort, LoadBalancer]}
     # -- Type of the Service for devices and applications.
@@ -324,7 +341,7 @@ edge:
     # outside, the default of `externalTrafficPolicy` is `Local`: edges then see the clients' addresses, which `limits.source_*` need.
     spec: {}
   # @schema {items: {type: object, required: [name, port], properties: {name: {type: string}, port: {type: integer}, protocol: {enum: [TCP, UDP]}, nodePort: {type: integer}}, additionalProperties: false}}
-  # -- Further ports of pods and Service, `[{name: coap, port: 5683, protocol: UDP}]`.
+  # -- Further ports of pods and Service, `[{name: coap-tcp, port: 5683, protocol: TCP}]`.
   extraPorts: []
   ingress:
     # -- Makes an Ingress for `scl.hosts`. It sends plain HTTP if `edge.http.enabled`, else HTTPS, for which most controllers need an annotation.

@@ -152,6 +152,11 @@ BanyanDeviceSessionsFail:
   bad: {'banyan_edge_device_sessions_total{result="unstored"}': 0+2x9, 'banyan_edge_device_sessions_total{result="done"}': 0+10x9}
   # One device of forty has a wrong password. It tries again at once, and then less and less often.
   good: {'banyan_edge_device_sessions_total{result="refused"}': 0 8 9 9 10 10 11 11 12 12, 'banyan_edge_device_sessions_total{result="done"}': 0+10x9}
+BanyanCoapMessagesDropped:
+  interval: 5m
+  after: 40m
+  bad: {'banyan_edge_coap_messages_total{result="dropped"}': 0+20x9, 'banyan_edge_coap_messages_total{result="taken"}': 0+100x9}
+  good: {'banyan_edge_coap_messages_total{result="dropped"}': 0+2x9, 'banyan_edge_coap_messages_total{result="taken"}': 0+100x9}
 BanyanGatewayNotRegistered:
   after: 12m
   bad: {banyan_gateway_registered: 0x15}

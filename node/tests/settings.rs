@@ -168,7 +168,7 @@ fn a_node_has_the_documented_settings() {
 #[test]
 fn a_gateway_has_the_documented_settings() {
     // As for a node and for an edge.
-    let elsewhere = ["policy", "storage", "credentials"];
+    let elsewhere = ["policy", "storage", "credentials", "coap", "coap.keys", "coap.plain"];
     check::<gateway::Config>("banyan gateway", &elsewhere, |_, line| {
         format!("{:?}", parse::<gateway::Config>(line))
     });

@@ -7,6 +7,7 @@
 //! available.
 
 mod case;
+mod coap;
 mod harvest;
 mod ledger;
 mod node;
@@ -39,31 +40,37 @@ const SUITE_WITHIN: Duration = Duration::from_secs(600);
 
 #[test]
 fn one_process_conforms() {
-    alone(SUITE_WITHIN, || async {
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        let edge = format!("127.0.0.1:{}", free_ports(1)[0]);
-        let mut command = Command::new(&binaries::build().node);
-        command
-            .args(["dev", "--listen", &edge, "--authority", &edge, "--data"])
-            .arg(folder.path().join("data"));
-        command.env("RUST_LOG", "warn");
-        let mut process = Process::start("dev", command, folder.path()).expect("the program starts");
-        let mut device = Device::new([edge.clone()], "/m2m").with_timeout(Duration::from_secs(2));
-        let until = Instant::now() + Duration::from_secs(60);
-        while !device.retrieve("/m2m").await.is_ok_and(|reply| reply.status == 200) {
-            let ended = process.exit_status().expect("a child can be waited for");
-            assert!(ended.is_none() && Instant::now() < until, "dev is not ready:\n{}", process.log());
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-        run("dev", vec![edge]).await;
-    });
+    alone(SUITE_WITHIN, || run_in_one_process("dev", None));
+}
+
+#[test]
+fn one_process_conforms_over_coap() {
+    alone(SUITE_WITHIN, || run_in_one_process("CoAP", Some(format!("127.0.0.1:{}", free_ports(1)[0]))));
+}
+
+async fn run_in_one_process(name: &'static str, coap: Option<String>) {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let edge = format!("127.0.0.1:{}", free_ports(1)[0]);
+    let mut command = Command::new(&binaries::build().node);
+    command.args(["dev", "--listen", &edge, "--authority", &edge, "--data"]).arg(folder.path().join("data"));
+    command.args(coap.iter().flat_map(|address| ["--coap", address]));
+    command.env("RUST_LOG", "warn");
+    let mut process = Process::start("dev", command, folder.path()).expect("the program starts");
+    let mut device = Device::new([edge.clone()], "/m2m").with_timeout(Duration::from_secs(2));
+    let until = Instant::now() + Duration::from_secs(60);
+    while !device.retrieve("/m2m").await.is_ok_and(|reply| reply.status == 200) {
+        let ended = process.exit_status().expect("a child can be waited for");
+        assert!(ended.is_none() && Instant::now() < until, "dev is not ready:\n{}", process.log());
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    run(name, vec![edge], coap).await;
 }
 
 #[test]
 fn three_nodes_behind_two_edges_conform() {
     alone(SUITE_WITHIN, || async {
         let cluster = cluster(Config { log: "warn".to_owned(), ..Config::default() }).await;
-        run("cluster", cluster.edges()).await;
+        run("cluster", cluster.edges(), None).await;
     });
 }
 
@@ -75,13 +82,16 @@ struct CaseResult {
     took: Duration,
 }
 
-async fn run(name: &'static str, edges: Vec<String>) {
+async fn run(name: &'static str, edges: Vec<String>, coap: Option<String>) {
     let only = std::env::var("BANYAN_CASES").ok();
-    let deployment = Arc::new(Deployment { name, edges, harvest: Harvest::default() });
+    let deployment = Arc::new(Deployment { name, edges, coap, harvest: Harvest::default() });
     let started = Instant::now();
     let slots = Arc::new(Semaphore::new(AT_ONCE));
     let mut running = JoinSet::new();
     for (number, case) in case::all(only.as_deref()).into_iter().enumerate() {
+        if deployment.coap.is_some() && !coap::can_play(&case) {
+            continue;
+        }
         for form in Form::BOTH {
             if case.once && form == Form::Json {
                 continue;
@@ -107,7 +117,10 @@ async fn run(name: &'static str, edges: Vec<String>) {
 
 /// Prints what did not pass and returns the unexpected results.
 fn report(deployment: &Deployment, results: &[CaseResult], took: Duration) -> Vec<String> {
-    let not_yet = ledger::not_yet();
+    let mut not_yet = ledger::not_yet();
+    if deployment.coap.is_some() {
+        not_yet.extend(coap::DIFFERENCES.map(|(case, reason)| (case.to_owned(), reason.to_owned())));
+    }
     let mut failures = Vec::new();
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for CaseResult { case, form, outcome, took } in results {

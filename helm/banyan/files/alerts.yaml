@@ -196,6 +196,15 @@ groups:
         annotations:
           summary: More than one in ten sessions of managed devices fails.
           runbook: docs/runbooks.md#banyandevicesessionsfail
+      - alert: BanyanCoapMessagesDropped
+        expr: |
+          sum by (namespace) (rate(banyan_edge_coap_messages_total{result="dropped"}[15m]))
+            > 0.1 * sum by (namespace) (rate(banyan_edge_coap_messages_total[15m]))
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: More than one in ten messages of CoAP gets no answer.
+          runbook: docs/runbooks.md#banyancoapmessagesdropped
   - name: banyan-gateways
     rules:
       - alert: BanyanGatewayNotRegistered

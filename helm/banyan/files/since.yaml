@@ -11,6 +11,20 @@ node:
   request.majority_reads: 0.2.0
   request.observers_max: 0.3.0
 edge:
+  coap.awake_ms: 0.3.0
+  coap.block_bytes: 0.3.0
+  coap.keys.entity: 0.3.0
+  coap.keys.identity: 0.3.0
+  coap.keys.key: 0.3.0
+  coap.keys.key_hex: 0.3.0
+  coap.listen: 0.3.0
+  coap.listen_dtls: 0.3.0
+  coap.listen_tcp: 0.3.0
+  coap.plain.entity: 0.3.0
+  coap.plain.source: 0.3.0
+  coap.public_host: 0.3.0
+  coap.resources: 0.3.0
+  coap.sessions_max: 0.3.0
   cors.origins: 0.2.0
   devices.direct: 0.3.0
   devices.hook_token: 0.2.0

@@ -86,6 +86,11 @@ data:
     public_uri = "https://nscl.example.com"
     worker_threads = 2
 
+    [coap]
+    listen = "0.0.0.0:5683"
+    listen_dtls = "0.0.0.0:5684"
+    resources = "/etc/banyan/config/lwm2m.csv"
+
     [console]
     people = "/etc/banyan/console/people.toml"
     read_only = true
@@ -135,6 +140,9 @@ data:
     [tls]
     certificate = "/etc/banyan/https/tls.crt"
     key = "/etc/banyan/https/tls.key"
+  lwm2m.csv: |
+    resource,type,container,unit
+    3325/5700,float,co2,ppm
 kind: ConfigMap
 metadata:
   labels:
@@ -404,7 +412,7 @@ spec:
   template:
     metadata:
       annotations:
-        checksum/config: 6db1bd2ecba27b5b4778ea5631106f5a2818aeef19502d961326ceb9959fd952
+        checksum/config: ed0f29963ede24e745ee0f4075bfc78120830b12ee625ad03b8124e3608fc367
       labels:
         app.kubernetes.io/component: edge
         app.kubernetes.io/instance: banyan
@@ -451,11 +459,11 @@ spec:
         - containerPort: 8080
           name: http
           protocol: TCP
-        - containerPort: 5683
-          name: coap
+        - containerPort: 6683
+          name: one
           protocol: UDP
-        - containerPort: 5684
-          name: coaps
+        - containerPort: 6684
+          name: two
           protocol: UDP
         - containerPort: 8444
           name: mid-bootstrap
@@ -478,6 +486,12 @@ spec:
         - containerPort: 1883
           name: mqtt
           protocol: TCP
+        - containerPort: 5684
+          name: coap-dtls
+          protocol: UDP
+        - containerPort: 5683
+          name: coap-udp
+          protocol: UDP
         - containerPort: 9091
           name: admin
         readinessProbe:
@@ -916,9 +930,9 @@ spec:
       protocol: TCP
     - port: 8080
       protocol: TCP
-    - port: 5683
+    - port: 6683
       protocol: UDP
-    - port: 5684
+    - port: 6684
       protocol: UDP
     - port: 8444
       protocol: TCP
@@ -934,6 +948,10 @@ spec:
       protocol: TCP
     - port: 1883
       protocol: TCP
+    - port: 5684
+      protocol: UDP
+    - port: 5683
+      protocol: UDP
   - from:
     - namespaceSelector:
         matchLabels:
@@ -1254,6 +1272,42 @@ apiVersion: v1
 kind: Service
 metadata:
   annotations:
+    example.com/lb: udp
+  labels:
+    app.kubernetes.io/component: edge
+    app.kubernetes.io/instance: banyan
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: banyan
+    app.kubernetes.io/part-of: banyan
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: banyan-0.3.0
+    team: metering
+  name: banyan-coap
+  namespace: scl
+spec:
+  externalTrafficPolicy: Local
+  loadBalancerSourceRanges:
+  - 10.0.0.0/8
+  ports:
+  - name: coap-dtls
+    port: 5684
+    protocol: UDP
+    targetPort: coap-dtls
+  - name: coap-udp
+    port: 5683
+    protocol: UDP
+    targetPort: coap-udp
+  selector:
+    app.kubernetes.io/component: edge
+    app.kubernetes.io/instance: banyan
+    app.kubernetes.io/name: banyan
+  sessionAffinity: ClientIP
+  type: LoadBalancer
+---
+apiVersion: v1
+kind: Service
+metadata:
+  annotations:
     example.com/lb: sticky
   labels:
     app.kubernetes.io/component: edge
@@ -1343,15 +1397,15 @@ spec:
     port: 80
     protocol: TCP
     targetPort: http
-  - name: coap
-    port: 5683
+  - name: one
+    port: 6683
     protocol: UDP
-    targetPort: coap
-  - name: coaps
+    targetPort: one
+  - name: two
     nodePort: 30684
-    port: 5684
+    port: 6684
     protocol: UDP
-    targetPort: coaps
+    targetPort: two
   selector:
     app.kubernetes.io/component: edge
     app.kubernetes.io/instance: banyan

@@ -57,8 +57,15 @@ edge:
     plaintext: true
     proxyProtocol: true
     service: {annotations: {example.com/lb: proxy}, spec: {loadBalancerSourceRanges: [10.0.0.0/8]}}
+  coap:
+    enabled: true
+    plaintext: true
+    resources: |
+      resource,type,container,unit
+      3325/5700,float,co2,ppm
+    service: {annotations: {example.com/lb: udp}, spec: {loadBalancerSourceRanges: [10.0.0.0/8]}}
   service: {type: NodePort, annotations: {example.com/lb: external}}
-  extraPorts: [{name: coap, port: 5683, protocol: UDP}, {name: coaps, port: 5684, protocol: UDP, nodePort: 30684}]
+  extraPorts: [{name: one, port: 6683, protocol: UDP}, {name: two, port: 6684, protocol: UDP, nodePort: 30684}]
   ingress: {enabled: true, annotations: {a: b}, tls: [{hosts: [nscl.example.com], secretName: web}]}
   httpRoute: {enabled: true, parentRefs: [{name: public, namespace: gateways}], annotations: {a: b}}
   console: {secret: people, readOnly: true}

@@ -84,6 +84,8 @@ pub struct Config {
     pub registration: Registration,
     /// Credentials of entities on `listen`, as for an edge.
     pub credentials: Vec<banyan_edge::config::CredentialEntry>,
+    /// Listeners for CoAP on dIa, as for an edge.
+    pub coap: banyan_edge::config::Coap,
     /// Limits and defaults for resources, as for a node.
     pub policy: PolicySettings,
     /// Settings for data on disk, as for a node; a gateway has smaller defaults.
@@ -184,6 +186,7 @@ impl Default for Config {
             reach: ReachSettings::default(),
             registration: Registration::default(),
             credentials: Vec::new(),
+            coap: banyan_edge::config::Coap::default(),
             policy: PolicySettings::default(),
             storage: Storage::default(),
         }
@@ -251,6 +254,7 @@ impl Config {
             SampleTable::of::<Device>("device"),
             SampleTable::of::<ReachSettings>("reach"),
             SampleTable::of::<Registration>("registration"),
+            SampleTable::of::<banyan_edge::config::Coap>("coap"),
             SampleTable::of::<PolicySettings>("policy"),
             SampleTable::of::<Storage>("storage").without_defaults(),
         ];
@@ -299,7 +303,7 @@ impl Config {
         if !is_http_origin(&self.public_uri) {
             return wrong("public_uri", "must be http(s)://host[:port] with no path");
         }
-        if self.open != self.credentials.is_empty() {
+        if self.open != self.credentials.is_empty() && (self.open || !self.coap.knows_peers()) {
             return wrong("credentials", "either [[credentials]] or open = true, not both and not neither");
         }
         let base = Uri::parse(&self.nscl.base).filter(|base| {
@@ -422,6 +426,7 @@ impl Config {
             plaintext_credentials: true,
             public_uri: Some(self.public_uri.clone()),
             credentials: self.credentials.clone(),
+            coap: self.coap.clone(),
             edition: self.edition,
             ..banyan_edge::Config::default()
         }

@@ -4,6 +4,8 @@
 //! slots, so a slow edge gets less and a new edge is used at once. When an edge's stream ends, its unanswered jobs go
 //! to another edge.
 
+mod holder;
+
 use super::DeliveryFailures;
 use banyan_proto::{
     convert,
@@ -45,6 +47,8 @@ struct State {
     next_edge: u64,
     next_job: u64,
     edges: BTreeMap<u64, Edge>,
+    /// The edges that had the way to a contact last.
+    holders: HashMap<String, u64>,
 }
 
 struct Edge {
@@ -141,6 +145,13 @@ impl Edges {
     /// Has an edge carry out a job and returns the result. `limit` starts when an edge has accepted the job. `None` if
     /// there is no edge for it or none answered.
     pub(crate) async fn deliver(&self, job: &DeliveryJob, limit: Duration) -> Option<DeliveryResult> {
+        if banyan_model::contact::is_held_by_an_edge(&job.contact) {
+            return Box::pin(self.deliver_by_holder(job, limit)).await;
+        }
+        self.deliver_by_any(job, limit).await
+    }
+
+    async fn deliver_by_any(&self, job: &DeliveryJob, limit: Duration) -> Option<DeliveryResult> {
         for _ in 0..EDGES_PER_TRY {
             let result = self.hand_out(job).await?;
             match tokio::time::timeout(limit, result).await {

@@ -85,6 +85,12 @@ pub struct Arguments {
     /// Address for MQTT. Default: 127.0.0.1:1883, or another port if that one is in use.
     #[arg(long, value_name = "[HOST:]PORT", value_parser = address)]
     mqtt: Option<SocketAddr>,
+    /// Address for plain CoAP and LwM2M, over UDP and TCP; usually port 5683. Without it there is none.
+    #[arg(long, value_name = "[HOST:]PORT", value_parser = address)]
+    coap: Option<SocketAddr>,
+    /// Address for the same over DTLS, with the keys of `banyan ctl device add`; usually port 5684.
+    #[arg(long, value_name = "[HOST:]PORT", value_parser = address)]
+    coaps: Option<SocketAddr>,
     /// SCL-ID; choose different IDs for SCLs that register with each other. Only used when the data is new.
     #[arg(long, default_value = "nscl", value_name = "ID")]
     scl_id: String,
@@ -267,6 +273,8 @@ async fn serve(arguments: &Arguments, folder: &Path, stop: impl Future<Output = 
                 _ if address == arguments.console => "--console",
                 _ if Some(address) == arguments.devices => "--devices",
                 _ if Some(address) == arguments.mqtt => "--mqtt",
+                _ if Some(address) == arguments.coap => "--coap",
+                _ if Some(address) == arguments.coaps => "--coaps",
                 _ => "--listen",
             };
             DevError::InUse { address, option }
@@ -441,6 +449,12 @@ fn edge_config(arguments: &Arguments, nodes: &[SocketAddr], people: PathBuf) -> 
         console: banyan_edge::config::Console { people: Some(people), ..Default::default() },
         // They are on this machine, and some clients return no cookie to an address without a name.
         devices: banyan_edge::config::Devices { listen: devices, direct: true, ..Default::default() },
+        coap: banyan_edge::config::Coap {
+            listen: arguments.coap,
+            listen_tcp: arguments.coap,
+            listen_dtls: arguments.coaps,
+            ..Default::default()
+        },
         mqtt: banyan_edge::config::Mqtt {
             listen: Some(arguments.mqtt.unwrap_or(MQTT)),
             ..banyan_edge::config::Mqtt::default()
@@ -649,6 +663,8 @@ mod tests {
             console: ([127, 0, 0, 1], 0).into(),
             devices: None,
             mqtt: None,
+            coap: None,
+            coaps: None,
         };
         let own = |text: &str| arguments(None, &[]).authorities(text.parse().expect("an address"));
         assert_eq!(own("127.0.0.1:8080"), ["127.0.0.1:8080", "localhost:8080"]);

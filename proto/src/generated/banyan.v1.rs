@@ -5266,6 +5266,9 @@ pub struct DeliveryJob {
     /// The edge must have it. Unspecified: every edge can do this job.
     #[prost(enumeration = "EdgeAbility", tag = "290")]
     pub needs: i32,
+    /// Only an edge that has the way to the peer shall do it; the others answer `is_elsewhere`.
+    #[prost(bool, tag = "600")]
+    pub is_for_holder: bool,
     #[prost(
         oneof = "delivery_job::What",
         tags = "6, 7, 8, 10, 25, 45, 28, 26, 270, 281, 500, 501"
@@ -5328,6 +5331,9 @@ pub struct DeliveryResult {
     pub response: ::core::option::Option<::prost::bytes::Bytes>,
     #[prost(enumeration = "DeliveryOutcome", tag = "290")]
     pub outcome: i32,
+    /// The way to the peer may be at another edge.
+    #[prost(bool, tag = "600")]
+    pub is_elsewhere: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Events {
@@ -5356,6 +5362,8 @@ pub enum EdgeAbility {
     Positions = 2,
     /// It speaks oneM2M.
     Onem2m = 3,
+    /// It has listeners for CoAP.
+    Coap = 4,
 }
 impl EdgeAbility {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -5368,6 +5376,7 @@ impl EdgeAbility {
             Self::ManagedDevices => "EDGE_ABILITY_MANAGED_DEVICES",
             Self::Positions => "EDGE_ABILITY_POSITIONS",
             Self::Onem2m => "EDGE_ABILITY_ONEM2M",
+            Self::Coap => "EDGE_ABILITY_COAP",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -5377,6 +5386,7 @@ impl EdgeAbility {
             "EDGE_ABILITY_MANAGED_DEVICES" => Some(Self::ManagedDevices),
             "EDGE_ABILITY_POSITIONS" => Some(Self::Positions),
             "EDGE_ABILITY_ONEM2M" => Some(Self::Onem2m),
+            "EDGE_ABILITY_COAP" => Some(Self::Coap),
             _ => None,
         }
     }

@@ -28,6 +28,8 @@ pub(crate) struct Deployment {
     pub(crate) name: &'static str,
     /// Addresses of the edges, which receive the requests in turn.
     pub(crate) edges: Vec<String>,
+    /// The address that gets the requests by CoAP in their place.
+    pub(crate) coap: Option<String>,
     pub(crate) harvest: Harvest,
 }
 
@@ -246,6 +248,9 @@ impl Player {
     async fn send(&mut self, request: &Request) -> Result<Reply, String> {
         self.next_edge();
         let bytes = self.bytes(request)?;
+        if let Some(edge) = &self.deployment.coap {
+            return Ok(super::coap::send(edge, &bytes).await);
+        }
         let index = self.turn % self.devices.len();
         let reply = self.devices[index].raw(&bytes, request.method == "HEAD").await;
         reply.map_err(|e| format!("{} {}: no answer: {e}", request.method, request.path))
@@ -359,7 +364,9 @@ impl Player {
         let wrong = |why: &str| Err(format!("{} {}: {why}: {}", request.method, request.path, show(reply)));
         match reply.status {
             204 | 304 if !reply.body.is_empty() => return wrong("has a body"),
-            405 if reply.header("allow").is_none() => return wrong("405 without Allow"),
+            405 if reply.header("allow").is_none() && self.deployment.coap.is_none() => {
+                return wrong("405 without Allow");
+            }
             201 if reply.header("location").is_none() => return wrong("201 without Location"),
             201 if !reply.header("location").is_some_and(|to| to.starts_with("http://")) => {
                 return wrong("Location is not absolute");

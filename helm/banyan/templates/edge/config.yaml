@@ -63,6 +63,16 @@
 {{- end -}}
 {{- $_ := set $settings "mqtt" $mqtt -}}
 {{- end -}}
+{{- if dig "coap" "enabled" false $edge -}}
+{{- $coap := dict "listen_dtls" (printf "%s:5684" .Values.listenAddress) -}}
+{{- if $edge.coap.plaintext -}}
+{{- $_ := set $coap "listen" (printf "%s:5683" .Values.listenAddress) -}}
+{{- $_ := set $settings "plaintext_anywhere" true -}}
+{{- $_ := set $settings "plaintext_credentials" true -}}
+{{- end -}}
+{{- if $edge.coap.resources -}}{{- $_ := set $coap "resources" "/etc/banyan/config/lwm2m.csv" -}}{{- end -}}
+{{- $_ := set $settings "coap" $coap -}}
+{{- end -}}
 {{- if $edge.console.secret -}}
 {{- $_ := set $settings "console" (dict "people" "/etc/banyan/console/people.toml" "read_only" $edge.console.readOnly) -}}
 {{- end -}}
@@ -86,5 +96,8 @@ data:
     {{- include "banyan.edgeToml" . | nindent 4 }}
   {{- with dig "devices" "mapping" "" .Values.edge }}
   devices.csv: {{ toJson . }}
+  {{- end }}
+  {{- with dig "coap" "resources" "" .Values.edge }}
+  lwm2m.csv: {{ toJson . }}
   {{- end }}
 {{- end }}

@@ -20,7 +20,7 @@ spec:
       {{- include "banyan.selector" $context | nindent 6 }}
   template:
     metadata:
-      {{- $config := print (include "banyan.edgeToml" .) (dig "devices" "mapping" "" $edge) | sha256sum }}
+      {{- $config := print (include "banyan.edgeToml" .) (dig "devices" "mapping" "" $edge) (dig "coap" "resources" "" $edge) | sha256sum }}
       {{- include "banyan.podMetadata" (merge (dict "annotations" (dict "checksum/config" $config)) $context) | nindent 6 }}
     spec:
       serviceAccountName: {{ include "banyan.edgeServiceAccount" . }}

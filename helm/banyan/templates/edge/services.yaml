@@ -72,6 +72,13 @@
 {{- end -}}
 {{- $services = append $services (dict "name" "mqtt" "service" $edge.mqtt.service "ports" $ports) -}}
 {{- end -}}
+{{- if dig "coap" "enabled" false $edge -}}
+{{- $ports := list (dict "name" "coap-dtls" "port" 5684 "containerPort" 5684 "protocol" "UDP") -}}
+{{- if $edge.coap.plaintext -}}
+{{- $ports = append $ports (dict "name" "coap-udp" "port" 5683 "containerPort" 5683 "protocol" "UDP") -}}
+{{- end -}}
+{{- $services = append $services (dict "name" "coap" "service" $edge.coap.service "ports" $ports) -}}
+{{- end -}}
 {{- toJson $services -}}
 {{- end -}}
 

@@ -40,13 +40,15 @@ mod tap;
 
 pub(crate) use plain_answer::last as last_answer;
 
+pub(crate) use response::ErrorText;
+
 pub use activity::sending_ended;
 pub use binding::{Binding, Config};
 pub use channel::{AcceptFuture, Channel, Plain, Stream};
 pub use channel_message::{OutgoingChannelRequest, channel_response, request_notify};
 pub use channel_request::{ReceivedChannelRequest, asked};
 pub use client::{AnswerBody, Client, ClientConfig, ConnectFuture, Reach, SendError, UPLINK_TIMEOUT, Uplink};
-pub use intake::BufferedBody;
+pub use intake::{BufferedBody, RequestBody};
 pub use names::CORRELATION_ID;
 pub use outgoing::{Caller, response, status_code};
 pub use relay::{Hop, Relay};

@@ -4,7 +4,7 @@
 //! In reading order: [`handler`] is the interface to the component that answers. `request` has what no protocol owns,
 //! among it [`identity`], which determines the requestingEntity. [`session`] describes a proved channel of mId and
 //! [`mid`] sets such channels up, [`tls`] reads key files. [`Acceptor`] takes connections for every protocol: [`http`] is
-//! Annex C (server and client), [`mqtt`] takes values, [`websocket`] brings them from browsers. The limits in each `Config` bound the cost of a peer's input; no
+//! Annex C (server and client), [`coap`] Annex D, [`mqtt`] takes values, [`websocket`] brings them from browsers. The limits in each `Config` bound the cost of a peer's input; no
 //! input can make a connection's task panic, let alone the process.
 
 mod acceptor;
@@ -17,6 +17,7 @@ pub mod mid;
 pub mod session;
 pub mod tls;
 
+pub mod coap;
 pub mod http;
 pub mod mqtt;
 mod renamed;

@@ -14,6 +14,7 @@ use crate::{
     Config, ConfigError, RequestError, TransportError, connect,
     link::Question,
     map::{self, Map},
+    one_request,
     request::{self, QuestionTarget},
     route,
     session::Ticket,
@@ -115,6 +116,7 @@ impl Client {
     ) -> Result<ResponsePrimitive, RequestError> {
         let target = QuestionTarget::Slot(route::subtree(&mut request).slot());
         let is_mutating = request.method != Method::Retrieve;
+        let id = if is_mutating && id.session == 0 { one_request::id_of(&request).unwrap_or(id) } else { id };
         let bytes = convert::request_into_bytes(request);
         let size = bytes.len();
         let what = submission::What::Request(bytes);

@@ -13,7 +13,7 @@ pub(crate) fn subtree(request: &mut RequestPrimitive) -> SubtreeRoot {
     if let Body::Representation(child) = &mut request.body
         && let Some(id) = child.resource_type.id_attribute()
     {
-        child.set(id.field.name, Value::Text(format!("{:016x}", rand::random::<u64>())));
+        child.set(id.field.name, Value::Text(format!("{:016x}", crate::number_for_name())));
     }
     request.subtree().unwrap_or_else(|| request.target.subtree())
 }

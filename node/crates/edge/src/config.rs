@@ -117,6 +117,8 @@ pub struct Config {
     pub mid: Mid,
     /// Listeners for managed devices.
     pub devices: Devices,
+    /// Listeners for CoAP and LwM2M.
+    pub coap: Coap,
     /// Listeners for MQTT.
     pub mqtt: Mqtt,
     /// The same tree for applications of oneM2M.
@@ -288,6 +290,7 @@ impl Default for Config {
             egress: Egress::default(),
             mid: Mid::default(),
             devices: Devices::default(),
+            coap: Coap::default(),
             mqtt: Mqtt::default(),
             onem2m: OneM2m::default(),
             console: Console::default(),
@@ -383,6 +386,7 @@ impl Config {
             SampleTable::of::<Egress>("egress"),
             SampleTable::of::<Mid>("mid"),
             SampleTable::of::<Devices>("devices"),
+            SampleTable::of::<Coap>("coap"),
             SampleTable::of::<Mqtt>("mqtt"),
             SampleTable::of::<OneM2m>("onem2m"),
             SampleTable::of::<Console>("console"),
@@ -398,8 +402,15 @@ impl Config {
 
     pub(crate) fn check(&self) -> Result<ValidatedConfig, ConfigError> {
         let wrong = |setting, why| Err(ConfigError::Setting { setting, why });
-        if self.listen.or(self.listen_tls).is_none() && !self.mid.listens() && !self.mqtt.listens() {
-            return wrong("listen", "neither it nor listen_tls nor a listener of [mid] or [mqtt] is set");
+        if self.listen.or(self.listen_tls).is_none()
+            && !self.mid.listens()
+            && !self.mqtt.listens()
+            && !self.coap.listens()
+        {
+            return wrong(
+                "listen",
+                "neither it nor listen_tls nor a listener of [mid], [mqtt] or [coap] is set",
+            );
         }
         if self.listen.is_some_and(|address| address.ip().is_unspecified()) && !self.plaintext_anywhere {
             let why =
@@ -428,7 +439,8 @@ impl Config {
         if self.open && lists_some {
             return wrong("credentials", "either [[credentials]] or open = true, not both");
         }
-        if !self.open && !self.tokens && !lists_some && !self.certifies_clients() {
+        if !self.open && !self.tokens && !lists_some && !self.certifies_clients() && !self.coap.knows_peers()
+        {
             return wrong(
                 "credentials",
                 "there are none, nor tokens, nor tls.client_ca, and open is not set",
@@ -461,6 +473,7 @@ impl Config {
             );
         }
         self.devices.check(self)?;
+        self.coap.check(self)?;
         self.mqtt.check(self)?;
         self.onem2m.check(self)?;
         self.check_limits()?;
@@ -544,6 +557,7 @@ impl Config {
     }
 }
 
+mod coap;
 mod cors;
 mod credentials;
 mod devices;
@@ -552,6 +566,7 @@ mod mid;
 mod mqtt;
 mod onem2m;
 
+pub use coap::{Coap, EntityOfAddress, KeyEntry};
 pub use cors::Cors;
 pub(crate) use cors::{ANY_PORT, is_origin};
 pub use credentials::{CredentialEntry, FurtherCredentials};

@@ -3,6 +3,7 @@
 //! A way in binds its ports before anything else runs, takes connections at once, and answers their requests once the
 //! cluster is known. [`crate::run`] has the list of them; docs/adding-a-way-in.md adds one step by step.
 
+pub(crate) mod coap;
 mod cors;
 pub(crate) mod devices;
 pub(crate) mod mid;
@@ -69,7 +70,7 @@ pub enum StartError {
     #[error("configuration")]
     Config(#[from] ConfigError),
     /// TLS with pre-shared keys cannot be set up.
-    #[error("mid.listen_psk")]
+    #[error("mid.listen_psk or coap.listen_dtls")]
     Psk(#[from] banyan_binding::mid::PskError),
     /// A port cannot be opened.
     #[error("failed to listen on {address}")]

@@ -1,5 +1,6 @@
 //! Metrics of an edge (docs/metrics.md).
 
+mod coap;
 mod history;
 mod listener;
 mod mqtt;
@@ -17,6 +18,7 @@ use banyan_binding::{
 use banyan_client::{Client, RequestError};
 use banyan_console::Recorder;
 use banyan_metrics::{Counter, Gauge, Page, by, counters};
+use coap::CoapMetrics;
 use history::Totals;
 use listener::{CountingChannel, Listener};
 use mqtt::{MessageCounters, MqttMetrics};
@@ -49,6 +51,7 @@ pub struct Metrics {
     pub(crate) positions: Positions,
     /// Devices that were refused, for the report to the nodes.
     pub(crate) strangers: Strangers,
+    pub(crate) coap: CoapMetrics,
     pub(crate) mqtt: MqttMetrics,
     pub(crate) onem2m: OneM2mCounters,
     pub(crate) bootstraps: CreationCounters,
@@ -337,6 +340,7 @@ impl Metrics {
             "result",
             self.positions.all(),
         )?;
+        self.coap.tell(page)?;
         page.counts("edge_onem2m_requests", "Requests of oneM2M, by result.", "result", self.onem2m.all())?;
         page.counts(
             "edge_mqtt_messages",

@@ -42,6 +42,9 @@ pub(crate) trait Outbound: Send + Sync {
     fn deliver<'a>(&'a self, job: &'a DeliveryJob, limit: Duration) -> BoxFuture<'a, Delivery>;
 }
 
+/// The label of a job that is for another edge, and is not counted.
+const ELSEWHERE: &str = "elsewhere";
+
 /// Result of a job.
 pub(crate) struct Delivery {
     pub(crate) result: DeliveryResult,
@@ -56,6 +59,13 @@ impl Delivery {
         let http_status = status.as_u16().into();
         let result = DeliveryResult { job, http_status, outcome, ..DeliveryResult::default() };
         Delivery { result, label: label(status) }
+    }
+
+    /// Returns the result of a job for a peer to which this edge has no way.
+    pub(crate) fn elsewhere(job: u64) -> Delivery {
+        let mut delivery = Delivery::failed(job, "no edge has heard from it lately".to_owned(), ELSEWHERE);
+        delivery.result.is_elsewhere = true;
+        delivery
     }
 
     /// Returns the result of a job that reached nobody. `label`: `unanswered` or `undeliverable`.

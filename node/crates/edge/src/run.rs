@@ -5,8 +5,8 @@ use crate::{
     cluster::{self, Contacts, Forwarder, Listings, LiveStreams, Polls, Registrations, Revocable, Tokens},
     config::{LinkSetting, ValidatedConfig, millis},
     inbound::{
-        ClusterContext, EdgeContext, Inbound, Port, StartError, devices::DeviceListeners, mid::Mid,
-        mqtt::Mqtt, operator::Operator, web::Web,
+        ClusterContext, EdgeContext, Inbound, Port, StartError, coap::Coap, devices::DeviceListeners,
+        mid::Mid, mqtt::Mqtt, operator::Operator, web::Web,
     },
     metrics::Metrics,
     open_files,
@@ -97,6 +97,7 @@ impl Edge {
             Box::new(Mid::bind(&config, mem::take(&mut validated.mid))?),
             Box::new(DeviceListeners::bind(&config, Arc::clone(&validated.device_mapping)).await?),
             Box::new(Mqtt::bind(&config)?),
+            Box::new(Coap::bind(&config)?),
         ];
         let operator = Operator::bind(&config, validated.people.take(), stopped.clone())?;
         let ports = inbound.iter().flat_map(|listeners| listeners.ports()).chain(operator.ports());

@@ -109,8 +109,7 @@ impl Mapping {
     fn read(text: &str) -> Result<Mapping, MappingError> {
         let mut lines = text.trim_start_matches('\u{feff}').lines().zip(1..);
         let first = lines.next().map_or("", |(first, _)| first);
-        let count = |separator: &u8| first.bytes().filter(|octet| octet == separator).count();
-        let separator = [b',', b';', b'\t'].into_iter().max_by_key(count).unwrap_or(b',');
+        let separator = separator(first);
         let names = cells(first, separator)?;
         let column = |name: &str| names.iter().position(|column_name| column_name.eq_ignore_ascii_case(name));
         let [Some(kind), Some(attribute), Some(parameter)] = COLUMNS.map(column) else {
@@ -248,7 +247,7 @@ fn without_numbers(name: &str) -> String {
 }
 
 /// Returns the cells of a line without the white space around them.
-fn cells(line: &str, separator: u8) -> Result<Vec<String>, csv::Error> {
+pub(crate) fn cells(line: &str, separator: u8) -> Result<Vec<String>, csv::Error> {
     let mut reader = csv::ReaderBuilder::new()
         .delimiter(separator)
         .has_headers(false)
@@ -256,6 +255,12 @@ fn cells(line: &str, separator: u8) -> Result<Vec<String>, csv::Error> {
         .from_reader(line.as_bytes());
     let record = reader.records().next().transpose()?.unwrap_or_default();
     Ok(record.iter().map(|cell| cell.trim().to_owned()).collect())
+}
+
+/// Returns the separator of a table that begins with this line.
+pub(crate) fn separator(first_line: &str) -> u8 {
+    let count = |separator: &u8| first_line.bytes().filter(|octet| octet == separator).count();
+    [b',', b';', b'\t'].into_iter().max_by_key(count).unwrap_or(b',')
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 //! that is up to `rules`.
 
 pub mod command_values;
+pub mod contact;
 pub(crate) mod deferred_path;
 pub mod entity;
 pub mod onem2m_request;

@@ -11,7 +11,7 @@ use super::{
     events::{self, Requester},
     gzip,
     hold::HeldConnections,
-    intake::{self, BufferedBody},
+    intake::{self, BufferedBody, RequestBody},
     readings,
     relay::{Hop, Relay, RelayRequest, response_for_requester},
     response::{self, ResponseContext},
@@ -165,7 +165,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
     async fn answer(
         &self,
         head: &Parts,
-        body: Incoming,
+        body: RequestBody,
         peer: &Peer,
         context: &mut ResponseContext,
     ) -> Answer {
@@ -322,7 +322,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         &self,
         head: &Parts,
         claims: &Claims<'_>,
-        body: Incoming,
+        body: RequestBody,
         peer: &Peer,
         context: &mut ResponseContext,
     ) -> Result<ParsedRequest, Box<ResponsePrimitive>> {
@@ -349,7 +349,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
     pub async fn read_body(
         &self,
         head: &Parts,
-        body: Incoming,
+        body: RequestBody,
     ) -> Result<BufferedBody, Box<ResponsePrimitive>> {
         let bounds = intake::Bounds {
             bytes_max: self.config.limits.bytes_max,
@@ -369,7 +369,14 @@ impl<H: Handler, I: Identity> Binding<H, I> {
 }
 
 impl<H: Handler, I: Identity> Service for Binding<H, I> {
-    async fn call(&self, request: Request<Incoming>, peer: &Peer) -> Response {
+    fn call(&self, request: Request<Incoming>, peer: &Peer) -> impl Future<Output = Response> + Send {
+        self.respond(request.map(RequestBody::Left), peer)
+    }
+}
+
+impl<H: Handler, I: Identity> Binding<H, I> {
+    /// Answers a request, also one that was translated from another protocol.
+    pub async fn respond(&self, request: Request<RequestBody>, peer: &Peer) -> Response {
         let (head, body) = request.into_parts();
         let mut context = ResponseContext {
             edition: self.config.edition,

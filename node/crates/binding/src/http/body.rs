@@ -92,6 +92,11 @@ impl ResponseBody {
         self.on_sent = Some(on_sent);
     }
 
+    /// Returns the confirmation, for a protocol that knows better when the body has arrived.
+    pub(crate) fn take_confirmation(&mut self) -> Option<SentCallback> {
+        self.on_sent.take()
+    }
+
     /// Returns the first part: the whole body, unless it is a listing.
     pub fn beginning(&self) -> &[u8] {
         &self.first

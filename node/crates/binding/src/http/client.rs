@@ -12,6 +12,7 @@ mod uplink;
 
 pub use uplink::{ConnectFuture, UPLINK_TIMEOUT, Uplink};
 
+use crate::coap;
 use answer_stream::BrokenHeader;
 use banyan_program::error_chain::with_causes;
 use bytes::{Bytes, BytesMut};
@@ -103,6 +104,9 @@ pub enum SendError {
         /// The limit.
         bytes_max: usize,
     },
+    /// A request to a `coap://` address has no answer. It may have arrived.
+    #[error("{0}")]
+    Coap(String),
     /// The answer was not complete in time. The request may have arrived.
     #[error("no answer within {waited:?}")]
     Timeout {
@@ -119,6 +123,10 @@ fn reason(failure: &legacy::Error) -> String {
 /// Time limit for reading a body that is not used.
 const BODY_AFTER_HEAD: Duration = Duration::from_millis(200);
 
+fn is_coap(request: &Request<Bytes>) -> bool {
+    request.uri().scheme_str() == Some("coap")
+}
+
 /// Returns the request if its address can be called.
 fn checked(request: Request<Bytes>) -> Result<Request<Bytes>, SendError> {
     let uri = request.uri();
@@ -128,7 +136,7 @@ fn checked(request: Request<Bytes>) -> Result<Request<Bytes>, SendError> {
     }
 }
 
-/// An HTTP/1.1 client over pooled keep-alive connections. Cheap to clone.
+/// An HTTP/1.1 client over pooled keep-alive connections; it sends requests for `coap://` as CoAP. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Client {
     pool: legacy::Client<Connector, Full<Bytes>>,
@@ -163,6 +171,9 @@ impl Client {
 
     /// Sends a request to an absolute URI and reads the whole answer, both within `limit`.
     pub async fn send(&self, request: Request<Bytes>, limit: Duration) -> Result<Response<Bytes>, SendError> {
+        if is_coap(&request) {
+            return Box::pin(self.send_coap(request, limit)).await;
+        }
         let exchange = self.exchange(checked(request)?.map(Full::new));
         timeout(limit, exchange).await.unwrap_or(Err(SendError::Timeout { waited: limit }))
     }
@@ -191,6 +202,9 @@ impl Client {
         request: Request<Bytes>,
         limit: Duration,
     ) -> Result<Response<()>, SendError> {
+        if is_coap(&request) {
+            return Ok(Box::pin(self.send_coap(request, limit)).await?.map(drop));
+        }
         let request = checked(request)?.map(Full::new);
         let answer = timeout(limit, self.pool.request(request)).await;
         let answer = answer.map_err(|_| SendError::Timeout { waited: limit })?;
@@ -201,6 +215,31 @@ impl Client {
             tracing::debug!("the body of an answer was not read to its end");
         }
         Ok(Response::from_parts(head, ()))
+    }
+
+    /// Returns true if an address may be called.
+    pub fn may_call(&self, address: SocketAddr) -> bool {
+        self.connector.may_call(address)
+    }
+
+    async fn send_coap(
+        &self,
+        request: Request<Bytes>,
+        limit: Duration,
+    ) -> Result<Response<Bytes>, SendError> {
+        let exchange = async {
+            let addresses = self.connector.addresses(request.uri(), coap::outgoing::PORT).await;
+            let mut failure = String::new();
+            for address in addresses.map_err(|error| SendError::Coap(with_causes(&error)))? {
+                match coap::outgoing::send(&request, address, self.answer_bytes_max).await {
+                    // Nobody listens there, but the name may have another address.
+                    Err(error @ coap::outgoing::OutgoingError::Socket(_)) => failure = with_causes(&error),
+                    result => return result.map_err(|error| SendError::Coap(with_causes(&error))),
+                }
+            }
+            Err(SendError::Coap(failure))
+        };
+        timeout(limit, exchange).await.unwrap_or(Err(SendError::Timeout { waited: limit }))
     }
 
     async fn exchange(&self, request: Request<Full<Bytes>>) -> Result<Response<Bytes>, SendError> {

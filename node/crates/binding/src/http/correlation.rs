@@ -45,8 +45,8 @@ pub(super) fn read(scl: &Scl, headers: &HeaderMap) -> Result<DeferralHeaders, Re
 
 fn correlation(scl: &Scl, headers: &HeaderMap) -> Result<Option<Correlation>, Refusal> {
     let contact = one(headers, &CONTACT_URI)?;
-    if contact.is_some_and(|contact| !is_http(contact) && !is_local(scl, contact)) {
-        return Err(bad(&CONTACT_URI, "neither an absolute http or https URI nor a path of this SCL"));
+    if contact.is_some_and(|contact| !is_callable(contact) && !is_local(scl, contact)) {
+        return Err(bad(&CONTACT_URI, "neither an absolute http, https or coap URI nor a path of this SCL"));
     }
     match (one(headers, &CORRELATION_ID)?, contact) {
         (Some(id), _) if id.len() > CORRELATION_ID_OCTETS_MAX => {
@@ -72,9 +72,10 @@ fn one<'h>(headers: &'h HeaderMap, name: &HeaderName) -> Result<Option<&'h str>,
     text.map(Some).ok_or_else(|| bad(name, "empty, or not visible ASCII"))
 }
 
-fn is_http(uri: &str) -> bool {
+fn is_callable(uri: &str) -> bool {
     uri.parse::<Uri>().is_ok_and(|uri| {
-        matches!(uri.scheme_str(), Some("http" | "https")) && uri.host().is_some_and(|host| !host.is_empty())
+        matches!(uri.scheme_str(), Some("http" | "https" | "coap"))
+            && uri.host().is_some_and(|host| !host.is_empty())
     })
 }
 

@@ -13,6 +13,9 @@ use hyper::body::{Body as _, Incoming};
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
+/// The body of a request: one that is still arriving, or one that another protocol has brought.
+pub type RequestBody = http_body_util::Either<Incoming, http_body_util::Full<Bytes>>;
+
 /// A body with its share of the budget.
 #[derive(Debug)]
 pub struct BufferedBody {
@@ -71,7 +74,7 @@ pub(super) fn framing(headers: &HeaderMap) -> Result<(), Refusal> {
 /// Reads a whole body. Its refusals are `PayloadTooLarge`, `RequestTimeout`, `ServiceUnavailable` (the shared memory is
 /// used up) and `BadRequest` if the body broke off (the client may be gone).
 pub(super) async fn read(
-    mut body: Incoming,
+    mut body: RequestBody,
     bounds: Bounds,
     budget: &Budget,
 ) -> Result<BufferedBody, Box<ResponsePrimitive>> {

@@ -15,6 +15,10 @@ const CARRIED_OUT: [&str; 4] = ["STATUS_OK", "STATUS_CREATED", "STATUS_ACCEPTED"
 /// Retry-After of a 503 that does not say when to try again, in milliseconds.
 const RETRY_AFTER_MS: u32 = 1_000;
 
+/// The reason of an error, for protocols that have no room for its errorInfo.
+#[derive(Clone)]
+pub(crate) struct ErrorText(pub(crate) String);
+
 /// Properties of the request that affect its answer.
 pub(super) struct ResponseContext {
     /// The negotiated format, or the default where none is acceptable.
@@ -128,6 +132,9 @@ pub(super) fn write(answer: ResponsePrimitive, rest: Option<Pages>, context: &Re
     if let Some((content_type, body)) = body {
         response.headers_mut().insert(header::CONTENT_TYPE, content_type);
         *response.body_mut() = body;
+    }
+    if !answer.info.is_empty() {
+        response.extensions_mut().insert(ErrorText(answer.info));
     }
     response
 }

@@ -36,7 +36,7 @@ pub fn instance(
 }
 
 /// Returns the media type of octets whose sender names none.
-fn guess(octets: &[u8]) -> &'static str {
+pub(crate) fn guess(octets: &[u8]) -> &'static str {
     let is_text = std::str::from_utf8(octets).is_ok();
     match octets.trim_ascii() {
         [b'{', .., b'}'] | [b'[', .., b']'] if is_text => "application/json",

@@ -15,7 +15,8 @@ pub struct Share(Option<OwnedSemaphorePermit>);
 const KIB: usize = 1024;
 
 impl Budget {
-    pub(crate) fn new(bytes_max: usize) -> Budget {
+    /// Creates a budget of so many octets.
+    pub fn new(bytes_max: usize) -> Budget {
         Budget(Arc::new(Semaphore::new((bytes_max / KIB).min(Semaphore::MAX_PERMITS))))
     }
 

@@ -13,7 +13,7 @@ mod scl;
 mod token;
 
 pub use credentials::{Credential, CredentialError, Credentials, Secret};
-pub use device::{certificate_alias, device_password};
+pub use device::{certificate_alias, device_key, device_password};
 pub use open::OpenMode;
 pub use scl::{SclIdentity, SclRegistry};
 pub use token::{Digest, LookUpFuture, TokenLookup};

@@ -1,4 +1,4 @@
-//! Tests of the HTTP binding over a loopback port: raw requests as data, and a fake tree behind it. MQTT needs no port.
+//! Tests of the HTTP binding over a loopback port: raw requests as data, and a fake tree behind it. MQTT and CoAP need no port.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests, too")]
 
@@ -6,6 +6,7 @@ mod bench;
 mod calling;
 
 mod clients;
+mod coap;
 mod credentials;
 mod half_closed;
 mod hostile;

@@ -581,7 +581,7 @@ async fn asynchronous_headers_that_mean_nothing_are_refused() {
             format!("{id}\nX-etsi-contactURI: http://c/x\nX-etsi-contactURI: http://c/x"),
             "X-etsi-contactURI: given twice",
         ),
-        (format!("{id}\nX-etsi-contactURI: coap://c/x"), "X-etsi-contactURI: neither"),
+        (format!("{id}\nX-etsi-contactURI: coaps://c/x"), "X-etsi-contactURI: neither"),
         (format!("{id}\nX-etsi-contactURI: http:///x"), "X-etsi-contactURI: neither"),
         (format!("{id}\nX-etsi-contactURI: /elsewhere/x"), "X-etsi-contactURI: neither"),
         (format!("{id}\nX-etsi-contactURI: dash"), "X-etsi-contactURI: neither"),

@@ -66,7 +66,7 @@ async fn failures_are_told_apart() {
     let (base, _) = start().await;
     let client = Client::new(ClientConfig { answer_bytes_max: 1_000, ..ClientConfig::default() });
     let failed = async |uri: String| post(&client, &uri, "x").await.unwrap_err();
-    assert!(matches!(failed("coap://h/x".to_owned()).await, SendError::Address { .. }));
+    assert!(matches!(failed("coaps://h/x".to_owned()).await, SendError::Address { .. }));
     assert!(matches!(failed("/m2m/nc/1".to_owned()).await, SendError::Address { .. }));
     assert!(matches!(failed(format!("{base}/silent")).await, SendError::Timeout { .. }));
     assert!(matches!(failed(format!("{base}/large")).await, SendError::TooLarge { bytes_max: 1_000 }));

@@ -47,6 +47,8 @@ pub(crate) struct Add {
 enum Protocol {
     Tr069,
     OmaDm,
+    /// The user is its identity for DTLS, and the password its key in hexadecimal digits
+    Lwm2m,
 }
 
 impl Protocol {
@@ -54,7 +56,8 @@ impl Protocol {
     fn name(self) -> &'static str {
         match self {
             Protocol::Tr069 => "BBF_TR069",
-            Protocol::OmaDm => "OMA_DM",
+            // ETSI M2M does not know LwM2M.
+            Protocol::OmaDm | Protocol::Lwm2m => "OMA_DM",
         }
     }
 }

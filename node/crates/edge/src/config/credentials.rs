@@ -1,6 +1,6 @@
 //! `[[credentials]]`: passwords, tokens and certificates of entities, in the settings and in a separate file.
 
-use super::{Config, ConfigError};
+use super::{Config, ConfigError, KeyEntry};
 use banyan_binding::identity::{Credential, Credentials, Secret};
 use banyan_client::{EDGE_NAME, NODE_NAME};
 use banyan_model::Scl;
@@ -36,11 +36,12 @@ impl std::fmt::Debug for CredentialEntry {
     }
 }
 
-/// `[[credentials]]` from a separate file, so that secrets can be kept apart from settings.
+/// `[[credentials]]` and `[[coap.keys]]` from a separate file, so that secrets can be kept apart from settings.
 #[derive(Clone, Debug)]
 pub struct FurtherCredentials {
     pub(super) file: PathBuf,
     pub(super) credentials: Vec<CredentialEntry>,
+    pub(super) keys: Vec<KeyEntry>,
 }
 
 impl FurtherCredentials {
@@ -51,6 +52,13 @@ impl FurtherCredentials {
         struct CredentialFile {
             #[serde(default)]
             credentials: Vec<CredentialEntry>,
+            #[serde(default)]
+            coap: CoapTable,
+        }
+        #[derive(Default, Deserialize)]
+        #[serde(deny_unknown_fields)]
+        struct CoapTable {
+            keys: Vec<KeyEntry>,
         }
         let file = file.to_owned();
         let text = match fs::read_to_string(&file) {
@@ -58,7 +66,9 @@ impl FurtherCredentials {
             Err(source) => return Err(ConfigError::Read { file, source }),
         };
         match toml::from_str(&text) {
-            Ok(CredentialFile { credentials }) => Ok(FurtherCredentials { file, credentials }),
+            Ok(CredentialFile { credentials, coap }) => {
+                Ok(FurtherCredentials { file, credentials, keys: coap.keys })
+            }
             // The parser's message quotes the line, and with it a secret.
             Err(error) => {
                 let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
@@ -78,7 +88,7 @@ impl Config {
     /// Returns the credentials from the settings and from the separate file; errors there name the file.
     fn all_credentials(&self, scl: Scl) -> Result<Credentials, ConfigError> {
         let main_credentials = Credentials::new(scl, self.credential_list(&self.credentials)?)?;
-        let Some(FurtherCredentials { file, credentials }) = &self.further else {
+        let Some(FurtherCredentials { file, credentials, .. }) = &self.further else {
             return Ok(main_credentials);
         };
         let all = self.credential_list(credentials).and_then(|further| Ok(main_credentials.and(further)?));

@@ -14,6 +14,7 @@ mod intake;
 mod listeners;
 mod located;
 mod login;
+mod lwm2m;
 mod news;
 mod old_devices;
 mod oma_dm;
@@ -27,6 +28,7 @@ mod wake;
 mod writer;
 
 pub(crate) use listeners::DeviceListeners;
+pub(crate) use lwm2m::LwM2m;
 
 use crate::{config::LoginFile, metrics::Metrics};
 use banyan_binding::{
@@ -54,6 +56,7 @@ use located::Locator;
 use login::Logins;
 use oma_dm::DmSessions;
 use registry::Registry;
+use results::Results;
 use sessions::{NewSession, OpenSession, Sessions};
 use std::{mem, sync::Arc, time::Duration};
 use tokio::{
@@ -103,6 +106,7 @@ pub(crate) struct Devices {
     pub(crate) sessions: Arc<Sessions>,
     pub(crate) writer: Arc<Writer>,
     pub(crate) dm: DmSessions,
+    results: Results,
     pub(crate) metrics: Arc<Metrics>,
 }
 
@@ -211,7 +215,7 @@ impl Devices {
         new.trace.add_sent(&answer);
         // An answer confirms the events, so what they show is stored before it.
         let outcomes = new.session.take_outcomes();
-        if let Err(why) = self.store_outcomes(scl, &device, &mut new.state, outcomes).await {
+        if let Err(why) = self.results.store_outcomes(scl, &device, &mut new.state, outcomes).await {
             warn!(%device, why, "a device has to wait: the end of a command was not stored");
             return try_later("the end of a command could not be stored");
         }
@@ -296,7 +300,8 @@ impl Devices {
     async fn continue_session(&self, scl: &Scl, mut open: OpenSession, mut step: Step) -> Response {
         loop {
             let outcomes = open.session.take_outcomes();
-            if let Err(why) = self.store_outcomes(scl, &open.device, &mut open.state, outcomes).await {
+            if let Err(why) = self.results.store_outcomes(scl, &open.device, &mut open.state, outcomes).await
+            {
                 // Without an answer the device reports it again in its next session.
                 warn!(device = %open.device, why, "a session ends: the end of a command was not stored");
                 self.metrics.devices.unstored.inc();
@@ -311,7 +316,7 @@ impl Devices {
                 Step::Record(key) => {
                     let software = open.session.software().to_owned();
                     let is_recorded =
-                        self.record_start(scl, &open.device, &mut open.state, &software, &key).await;
+                        self.results.record_start(scl, &open.device, &mut open.state, &software, &key).await;
                     open.session.recorded(is_recorded)
                 }
                 Step::End => return self.end_session(scl, open).await,
@@ -319,17 +324,10 @@ impl Devices {
         }
     }
 
-    /// Sends the messages of a session to those who wait for them.
-    async fn report_trace(&self, device: &Path, trace: Trace) {
-        for number in trace.change_numbers {
-            self.report_change(&device.child("mgmtObjs"), number, None, trace.messages.clone()).await;
-        }
-    }
-
     /// Ends a session: writes what the device has said.
     async fn end_session(&self, scl: &Scl, mut open: OpenSession) -> Response {
         open.trace.add_sent("");
-        self.report_trace(&open.device, mem::take(&mut open.trace)).await;
+        self.results.report_trace(&open.device, mem::take(&mut open.trace)).await;
         if open.session.is_notifying() {
             self.sessions.record_notifying(&open.device);
         }

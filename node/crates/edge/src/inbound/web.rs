@@ -10,7 +10,7 @@ use super::{ClusterContext, EdgeContext, Inbound, Port, StartError, cors::Cors};
 use crate::{Config, metrics::CountingService, outbound::Outbound};
 use banyan_binding::http::{Channel, Plain};
 use banyan_model::primitive::ReferencePoint;
-use onem2m::{Cse, Notifier};
+use onem2m::Notifier;
 use std::sync::Arc;
 use tokio::task::JoinSet;
 
@@ -52,12 +52,7 @@ impl Inbound for Web {
 
     fn open(&mut self, edge: &EdgeContext, cluster: &ClusterContext) -> Vec<Box<dyn Outbound>> {
         let Some(service) = &self.service else { return Vec::new() };
-        let settings = &edge.config.onem2m;
-        let cse = settings.enabled.then(|| Arc::new(Cse::new(settings, cluster)));
-        if let Some(cse) = &cse {
-            service.service.show_as_onem2m(Arc::clone(cse));
-        }
-        service.service.open(cluster.binding(Arc::clone(&cluster.identity)).over(edge.point));
+        let cse = service.service.open_with_onem2m(edge, cluster, Arc::clone(&cluster.identity));
         cse.into_iter().map(|cse| Box::new(Notifier(cse)) as Box<dyn Outbound>).collect()
     }
 }

@@ -98,7 +98,7 @@ struct Line {
 }
 
 impl Line {
-    fn new(request: &Request<Incoming>, peer: &Peer, trace: Option<Trace>) -> Option<Line> {
+    fn new<B>(request: &Request<B>, peer: &Peer, trace: Option<Trace>) -> Option<Line> {
         let is_wanted = tracing::enabled!(target: LOG, tracing::Level::DEBUG);
         is_wanted.then(|| Line {
             path: request.uri().path().to_owned(),
@@ -142,7 +142,19 @@ pub(crate) struct CountingService<S> {
 }
 
 impl<S: Service> Service for CountingService<S> {
-    async fn call(&self, mut request: Request<Incoming>, peer: &Peer) -> Response {
+    fn call(&self, request: Request<Incoming>, peer: &Peer) -> impl Future<Output = Response> + Send {
+        self.count(request, peer, |request| self.service.call(request, peer))
+    }
+}
+
+impl<S> CountingService<S> {
+    /// Counts the answer that `respond` gives to a request.
+    pub(crate) async fn count<B, F: Future<Output = Response>>(
+        &self,
+        mut request: Request<B>,
+        peer: &Peer,
+        respond: impl FnOnce(Request<B>) -> F,
+    ) -> Response {
         let method = method(request.method());
         // A poll lasts until a message arrives.
         let is_poll = matches!(request.uri().path().rsplit('/').next(), Some(channel::POLL | "pcu"));
@@ -153,7 +165,7 @@ impl<S: Service> Service for CountingService<S> {
         let line = Line::new(&request, peer, trace);
         let mut exchange = Exchange { counters: &self.counters, method, is_poll, start, status: None, line };
         let recording = self.recorder.as_ref().and_then(|recorder| recorder.begin(&mut request, peer));
-        let response = banyan_trace::within(trace, self.service.call(request, peer)).await;
+        let response = banyan_trace::within(trace, respond(request)).await;
         if let Some(step) = step {
             end(step, &response);
         }
@@ -166,11 +178,9 @@ impl<S: Service> Service for CountingService<S> {
         exchange.status = Some(response.status());
         response
     }
-}
 
-impl<S> CountingService<S> {
     /// Starts the trace of a request, if it is traced.
-    fn step(&self, method: &'static str, request: &Request<Incoming>) -> Option<Step> {
+    fn step<B>(&self, method: &'static str, request: &Request<B>) -> Option<Step> {
         let traceparent = request.headers().get("traceparent").and_then(|header| header.to_str().ok());
         let mut step = Step::first(Kind::Server, method, traceparent)?;
         step.note("http.request.method", method);

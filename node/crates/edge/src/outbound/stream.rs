@@ -190,10 +190,12 @@ impl Stream {
             let subscriber = job.creator.clone();
             let contact = job.contact.clone();
             let Delivery { result, label } = outbounds.deliver(job).await;
-            metrics.count_delivery(label);
+            if label != super::ELSEWHERE {
+                metrics.count_delivery(label);
+            }
             match result.http_status {
                 // A request of the node's own.
-                _ if subscriber.is_empty() => {}
+                _ if subscriber.is_empty() || result.is_elsewhere => {}
                 200..=299 => unreached.report_delivery(&subscriber, &contact),
                 _ => unreached.add(&subscriber, &contact, &results),
             }

@@ -372,6 +372,7 @@ impl Node {
             status: convert::number(StatusCode::Ok),
             what: Some(v1::delivery_job::What::Bare(true)),
             timeout_ms: 10_000,
+            is_for_holder: false,
             traceparent: String::new(),
             creator: String::new(),
             needs: v1::EdgeAbility::Unspecified.into(),

@@ -465,11 +465,11 @@ impl Session {
 
     /// Returns the delivery that a status or a result refers to.
     fn delivery(&mut self, part: &Element) -> Option<&mut Delivery> {
-        let command = part.number("CmdRef")?;
+        let command = part.number::<u32>("CmdRef")?;
         // Without the number of a message it is that of the first one. Some devices never send it; commands of several messages
         // hardly ever wait at the same time.
         let message = match part.at("MsgRef") {
-            Some(_) => Some(part.number("MsgRef")?),
+            Some(_) => Some(part.number::<u32>("MsgRef")?),
             None => None,
         };
         let is_meant = |delivery: &&mut Delivery| {

@@ -281,9 +281,9 @@ fn next<V: TreeView>(
         let host = with_host(target).map(|uri| uri.authority.to_owned()).unwrap_or_default();
         return Ok(Some(Some(NextHop { uri: target.to_owned(), channel: Some(channel), host })));
     }
-    let online = contacts.into_iter().find(|uri| is_http(uri) && !is_polled(tree, uri));
+    let online = contacts.into_iter().find(|uri| is_callable(uri) && !is_polled(tree, uri));
     let listed = match resource.representation.get("pocs") {
-        Some(Value::List(listed)) => listed.iter().map(String::as_str).find(|uri| is_http(uri)),
+        Some(Value::List(listed)) => listed.iter().map(String::as_str).find(|uri| is_callable(uri)),
         _ => None,
     };
     let called = match online {
@@ -316,7 +316,7 @@ fn link<V: TreeView>(tree: &Tree<'_, V>, scl: &Path) -> Result<Option<String>, V
 /// Returns true if a request can be sent to the contactURI of an m2mPoc. An m2mPoc without contactURI is assumed to be
 /// usable.
 pub(crate) fn is_usable(poc: &Representation) -> bool {
-    contact(poc).is_none_or(|uri| is_http(uri) || uri.starts_with('/'))
+    contact(poc).is_none_or(|uri| is_callable(uri) || uri.starts_with('/'))
 }
 
 pub(crate) fn contact(poc: &Representation) -> Option<&str> {
@@ -329,8 +329,8 @@ fn is_polled<V: TreeView>(tree: &Tree<'_, V>, uri: &str) -> bool {
     tree.scl.local_path(uri).is_some_and(|path| channel::contacted_at(&path).is_some())
 }
 
-fn is_http(uri: &str) -> bool {
-    Uri::parse(uri).is_some_and(|uri| uri.is_http())
+fn is_callable(uri: &str) -> bool {
+    Uri::parse(uri).is_some_and(|uri| uri.is_http() || uri.scheme == "coap")
 }
 
 /// Returns the URI and its prefixes down to scheme and authority, the longest first.

@@ -99,7 +99,7 @@ impl Connector {
     /// elsewhere later.
     pub(super) fn never_calls(&self, uri: &Uri) -> Option<&'static str> {
         let secure = match uri.scheme_str()? {
-            "http" => false,
+            "http" | "coap" => false,
             "https" => true,
             _ => return None,
         };
@@ -114,8 +114,29 @@ impl Connector {
         }
         let address: IpAddr = host(uri).parse().ok()?;
         let port = uri.port_u16().unwrap_or(if secure { 443 } else { 80 });
-        let is_called = self.reach.covers(address) && !self.is_own(SocketAddr::new(address, port), None);
-        (!is_called).then_some("is an address that this SCL does not call")
+        (!self.may_call(SocketAddr::new(address, port)))
+            .then_some("is an address that this SCL does not call")
+    }
+
+    pub(super) fn may_call(&self, address: SocketAddr) -> bool {
+        self.reach.covers(address.ip()) && !self.is_own(address, None)
+    }
+
+    /// Returns the addresses of a URI's host that may be called; at least one.
+    pub(super) async fn addresses(
+        &self,
+        uri: &Uri,
+        default_port: u16,
+    ) -> Result<Vec<SocketAddr>, ConnectError> {
+        let host = host(uri);
+        let resolved = lookup_host((host, uri.port_u16().unwrap_or(default_port))).await;
+        let resolved = resolved.map_err(|source| ConnectError::Resolve { host: host.to_owned(), source })?;
+        let addresses: Vec<_> = resolved.filter(|address| self.reach.covers(address.ip())).collect();
+        if addresses.is_empty() {
+            Err(ConnectError::OutOfReach { host: host.to_owned() })
+        } else {
+            Ok(addresses)
+        }
     }
 
     async fn connect(self, uri: Uri) -> Result<Box<dyn Stream>, ConnectError> {
@@ -124,8 +145,7 @@ impl Connector {
         }
         let secure = uri.scheme_str() == Some("https");
         let host = host(&uri).to_owned();
-        let port = uri.port_u16().unwrap_or(if secure { 443 } else { 80 });
-        let tcp = self.reach(&host, port).await?;
+        let tcp = self.reach(&uri, if secure { 443 } else { 80 }).await?;
         if !secure {
             return Ok(Box::new(tcp));
         }
@@ -136,11 +156,9 @@ impl Connector {
         Ok(Box::new(stream))
     }
 
-    async fn reach(&self, host: &str, port: u16) -> Result<TcpStream, ConnectError> {
-        let resolved = lookup_host((host, port)).await;
-        let resolved = resolved.map_err(|source| ConnectError::Resolve { host: host.to_owned(), source })?;
-        let mut failed = ConnectError::OutOfReach { host: host.to_owned() };
-        for address in resolved.filter(|address| self.reach.covers(address.ip())) {
+    async fn reach(&self, uri: &Uri, default_port: u16) -> Result<TcpStream, ConnectError> {
+        let mut failed = ConnectError::OutOfReach { host: host(uri).to_owned() };
+        for address in self.addresses(uri, default_port).await? {
             match TcpStream::connect(address).await {
                 // Close it before anything is sent.
                 Ok(stream) if self.is_own(address, stream.local_addr().ok()) => {}

@@ -1,7 +1,7 @@
 //! The listeners of `[devices]`.
 
 use super::{
-    ConnectionRequests, DatagramPort, Devices, Hooks, Locator, Logins, Registry, Sessions, Writer,
+    ConnectionRequests, DatagramPort, Devices, Hooks, Locator, Logins, Registry, Results, Sessions, Writer,
     follow_logins, old_devices::DeviceTls,
 };
 use crate::{
@@ -88,6 +88,7 @@ impl Inbound for DeviceListeners {
             writer: Writer::new(client.clone(), Arc::clone(&sessions), Arc::clone(metrics)),
             sessions,
             dm: (&config.devices).into(),
+            results: Results::new(edge),
             metrics: Arc::clone(metrics),
         });
         tasks.spawn(datagrams.serve(edge.stop.clone()));

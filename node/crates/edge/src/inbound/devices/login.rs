@@ -343,7 +343,7 @@ pub(super) fn dm_device(user: &str) -> DeviceId {
 }
 
 /// Returns true for an scl and for a device attached to one.
-fn is_device(path: &Path) -> bool {
+pub(super) fn is_device(path: &Path) -> bool {
     match path.segments() {
         [scls, _] => scls == "scls",
         [scls, _, attached, _] => scls == "scls" && attached == "attachedDevices",

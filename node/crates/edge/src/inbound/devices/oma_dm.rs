@@ -220,7 +220,7 @@ impl Devices {
                 open.trace.add_received(&dm::shown(media_type, body));
                 open.trace.add_sent(&dm::shown(reply.media_type, &reply.body));
                 if reply.is_last {
-                    self.report_trace(&open.device, std::mem::take(&mut open.trace)).await;
+                    self.results.report_trace(&open.device, std::mem::take(&mut open.trace)).await;
                     self.end_dm(scl, &open).await;
                 }
                 self.send_reply(open, reply)
@@ -274,12 +274,13 @@ impl Devices {
             let next = match work.next_step() {
                 NextStep::Record(key) => {
                     let software = work.software().to_owned();
-                    let is_recorded = self.record_start(scl, &open.device, state, &software, &key).await;
+                    let is_recorded =
+                        self.results.record_start(scl, &open.device, state, &software, &key).await;
                     work.recorded(is_recorded)
                 }
                 next => next,
             };
-            self.store_outcomes(scl, &open.device, state, work.take_outcomes()).await?;
+            self.results.store_outcomes(scl, &open.device, state, work.take_outcomes()).await?;
             if let NextStep::Send(commands) = next {
                 return Ok(commands);
             }

@@ -1,11 +1,39 @@
 //! Records what a session does to its device before it happens, and stores the results.
 
-use super::{CREDENTIALS, Devices, commands, now, stored::Tree};
+use super::{CREDENTIALS, commands, now, stored::Tree, trace::Trace};
+use crate::{config::millis, inbound::EdgeContext, metrics::Metrics};
+use banyan_client::Client;
 use banyan_management::edit::Outcome;
 use banyan_model::{Path, Scl, Timestamp, query::DeviceState};
+use std::{sync::Arc, time::Duration};
+use tokio::time::Instant;
 use tracing::{info, warn};
 
-impl Devices {
+/// The way to the tree for the sessions of all protocols.
+pub(super) struct Results {
+    client: Client,
+    /// Time limit for requests to the tree.
+    pub(super) timeout: Duration,
+    metrics: Arc<Metrics>,
+}
+
+impl Results {
+    pub(super) fn new(edge: &EdgeContext) -> Results {
+        let timeout = millis(edge.config.request_timeout_ms);
+        Results { client: edge.client.clone(), timeout, metrics: Arc::clone(&edge.metrics) }
+    }
+
+    pub(super) fn deadline(&self) -> Instant {
+        Instant::now() + self.timeout
+    }
+
+    /// Sends the messages of a session to those who wait for them.
+    pub(super) async fn report_trace(&self, device: &Path, trace: Trace) {
+        for number in trace.change_numbers {
+            self.report_change(&device.child("mgmtObjs"), number, None, trace.messages.clone()).await;
+        }
+    }
+
     /// Records that the device now gets a command, or is told to add an object. Returns false if it must not.
     pub(super) async fn record_start(
         &self,

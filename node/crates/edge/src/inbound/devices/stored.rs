@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// Attribute of a management object without a type of ETSI, and the namespaces of parameters in it.
-const PARAMETERS: &str = "##other";
+pub(super) const PARAMETERS: &str = "##other";
 const NAMESPACE: &str = "urn:broadband-forum-org:cwmp:datamodel";
 const NAMESPACE_OF_NODES: &str = "urn:banyan:oma-dm";
 /// Name of the element that tells why the device refused an object.

@@ -61,6 +61,12 @@ impl Tree<'_> {
         }
         resources.delete_gone(tables).await
     }
+
+    /// Gives a device a further command, by its name and type, unless it has one of this name.
+    pub(super) async fn add_command(&self, device: &Path, command: (&str, &str)) -> Result<(), String> {
+        let resources = DeviceResources::read(self, device).await?;
+        if resources.names.contains(command.0) { Ok(()) } else { resources.add_command(command).await }
+    }
 }
 
 /// The management objects and commands of a device in the tree.
@@ -223,6 +229,7 @@ impl<'a> DeviceResources<'a> {
             }
             let value = match attribute.field.shape {
                 Shape::String => Value::Text(String::new()),
+                Shape::Long => Value::Long(0),
                 Shape::Uri => Value::Text(self.tree.scl.address(&resource.child(name))),
                 // What the device has is installed.
                 Shape::Struct("ActionStatus") => Value::Struct(Struct {

@@ -28,7 +28,7 @@ use crate::{
 use address::Address;
 use answer::{Answer, Code};
 use banyan_binding::{
-    http::{Client, Response},
+    http::{Client, RequestBody, Response},
     identity::Peer,
 };
 use banyan_codec::onem2m::Dialect;
@@ -37,7 +37,6 @@ use banyan_proto::release::Feature;
 use bytes::Bytes;
 use head::Head;
 use http::{Request, request::Parts};
-use hyper::body::Incoming;
 use names::RootNames;
 use originator::Originator;
 use parameters::{Operation, Parameters};
@@ -48,7 +47,7 @@ use tokio::sync::Semaphore;
 const CALLING_MAX: usize = 1_024;
 
 /// The tree in the words of oneM2M.
-pub(super) struct Cse {
+pub(in crate::inbound) struct Cse {
     names: CseNames,
     scl: Scl,
     /// Scheme and authority at which others reach it.
@@ -104,7 +103,7 @@ impl Cse {
     pub(super) async fn respond(
         self: &Arc<Cse>,
         binding: &EdgeBinding,
-        request: Request<Incoming>,
+        request: Request<RequestBody>,
         peer: &Peer,
     ) -> Response {
         let (parts, body) = request.into_parts();
@@ -117,7 +116,7 @@ impl Cse {
         self: &Arc<Cse>,
         binding: &EdgeBinding,
         parts: &Parts,
-        body: Incoming,
+        body: RequestBody,
         peer: &Peer,
     ) -> Result<Answer, Answer> {
         binding.count_source(peer).map_err(|refusal| Answer::over_rate(*refusal))?;

@@ -1,10 +1,10 @@
 //! The resource tree over HTTP, for all listeners that offer it.
 
 use super::{onem2m::Cse, welcome};
-use crate::inbound::{EdgeBinding, cors::Cors};
+use crate::inbound::{ClusterContext, EdgeBinding, EdgeContext, cors::Cors};
 use banyan_binding::{
-    http::{Binding, Response, Service, refusal},
-    identity::Peer,
+    http::{Binding, RequestBody, Response, Service, refusal},
+    identity::{Identity, Peer},
 };
 use banyan_model::{ResponsePrimitive, Scl, StatusCode};
 use http::Request;
@@ -34,9 +34,19 @@ impl WebService {
         WebService { cors, ..WebService::default() }
     }
 
-    /// Answers requests of oneM2M, too. Only the first call has an effect.
-    pub(super) fn show_as_onem2m(&self, cse: Arc<Cse>) {
-        let _ = self.onem2m.set(cse);
+    /// Lets the requests of applications in. Returns the CSE that answers those of oneM2M, if the settings want one.
+    pub(in crate::inbound) fn open_with_onem2m(
+        &self,
+        edge: &EdgeContext,
+        cluster: &ClusterContext,
+        identity: Arc<dyn Identity>,
+    ) -> Option<Arc<Cse>> {
+        let settings = &edge.config.onem2m;
+        let cse = settings
+            .enabled
+            .then(|| Arc::clone(self.onem2m.get_or_init(|| Arc::new(Cse::new(settings, cluster)))));
+        self.open(cluster.binding(identity).over(edge.point));
+        cse
     }
 
     /// Lets requests in.
@@ -53,7 +63,14 @@ impl WebService {
 }
 
 impl Service for WebService {
-    async fn call(&self, request: Request<Incoming>, peer: &Peer) -> Response {
+    fn call(&self, request: Request<Incoming>, peer: &Peer) -> impl Future<Output = Response> + Send {
+        self.respond(request.map(RequestBody::Left), peer)
+    }
+}
+
+impl WebService {
+    /// Answers a request, also one that was translated from another protocol.
+    pub(crate) async fn respond(&self, request: Request<RequestBody>, peer: &Peer) -> Response {
         if let Some(permission) = self.cors.permission(request.method(), request.headers()) {
             return permission;
         }
@@ -66,7 +83,7 @@ impl Service for WebService {
                 (None, Some(cse)) if cse.is_meant(&request) => {
                     Box::pin(cse.respond(binding, request, peer)).await
                 }
-                (None, _) => binding.call(request, peer).await,
+                (None, _) => binding.respond(request, peer).await,
             },
             Err(_) => cluster_unknown(&request),
         };
@@ -78,7 +95,7 @@ impl Service for WebService {
 }
 
 /// Returns the answer to a request that comes before the cluster is known.
-pub(crate) fn cluster_unknown(request: &Request<Incoming>) -> Response {
+pub(crate) fn cluster_unknown<B>(request: &Request<B>) -> Response {
     let info = "the cluster is not found yet".to_owned();
     let unavailable = ResponsePrimitive::status(StatusCode::ServiceUnavailable);
     refusal(request, ResponsePrimitive { info, retry_after_ms: Some(1_000), ..unavailable })

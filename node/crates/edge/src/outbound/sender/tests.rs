@@ -287,7 +287,7 @@ async fn what_came_back_is_told() {
     }
     for (contact, label) in [
         ("http://127.0.0.1:1/x", "unanswered"),
-        ("coap://h/x", "undeliverable"),
+        ("coaps://h/x", "undeliverable"),
         ("/m2m/containers/c", "undeliverable"),
         ("not a uri", "undeliverable"),
     ] {
@@ -338,7 +338,7 @@ async fn a_request_without_an_answer_is_answered_by_the_gateway() {
     for (contact, timeout_ms, status, label) in [
         (format!("{uri}/silent"), 100, StatusCode::GatewayTimeout, "unanswered"),
         ("http://127.0.0.1:1/x".to_owned(), 5_000, StatusCode::BadGateway, "unanswered"),
-        ("coap://h/x".to_owned(), 5_000, StatusCode::BadGateway, "undeliverable"),
+        ("coaps://h/x".to_owned(), 5_000, StatusCode::BadGateway, "undeliverable"),
         ("not a uri".to_owned(), 5_000, StatusCode::BadGateway, "undeliverable"),
     ] {
         let (response, result_label) = exchange(&contact, timeout_ms).await;

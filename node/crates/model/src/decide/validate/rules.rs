@@ -2,7 +2,7 @@
 
 use super::{Policy, quota};
 use crate::{
-    Path, Refusal, Representation, ResourceType, Scl, Value,
+    Path, Refusal, Representation, ResourceType, Scl, Uri, Value, contact,
     entity::is_absolute,
     group,
     onem2m::event,
@@ -145,6 +145,7 @@ fn subscription(scl: &Scl, representation: &Representation) -> Result<(), Refusa
             // An empty aggregateURI means the contact.
             None => {}
             Some("") if name == "aggregateURI" => {}
+            Some(uri) if Uri::parse(uri).is_some_and(|uri| uri.scheme == contact::OBSERVER_SCHEME) => {}
             Some(uri) => reachable(scl, name, uri)?,
         }
     }
@@ -205,7 +206,7 @@ fn access_right(scl: &Scl, attribute: &str, uri: &str) -> Result<(), Refusal> {
 }
 
 /// The URI schemes to which this SCL can send.
-const CARRIED: [&str; 2] = ["http", "https"];
+const CARRIED: [&str; 3] = ["http", "https", "coap"];
 
 /// Refuses a subscription whose notifies would be stored in the subscribed-to resource, as each one would cause the
 /// next.

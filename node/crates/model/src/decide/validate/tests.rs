@@ -389,7 +389,7 @@ fn rules_of_single_types_name_the_attribute() {
         ),
         ("applications", application("aPoC", "not a uri"), "aPoC"),
         ("applications", application("aPoC", "/m2m/applications/a"), "aPoC"),
-        ("applications", application("aPoC", "coap://b.example.org"), "aPoC"),
+        ("applications", application("aPoC", "coaps://b.example.org"), "aPoC"),
         ("applications", application("accessRightID", "/m2m/containers/c"), "accessRightID"),
         ("applications", application("accessRightID", "/m2m"), "accessRightID"),
         ("scls/s/m2mPocs", poc("foo"), "contactURI"),

@@ -113,5 +113,5 @@ fn has_password(origin: &str) -> bool {
 }
 
 fn made_id(origin: &str) -> String {
-    format!("{}{:016x}", if origin == "S" { 'S' } else { 'C' }, rand::random::<u64>())
+    format!("{}{:016x}", if origin == "S" { 'S' } else { 'C' }, banyan_client::number_for_name())
 }

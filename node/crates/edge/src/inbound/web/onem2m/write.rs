@@ -30,7 +30,7 @@ impl Call {
         } else if resource.get("id").is_none() && (address.is_cse_base() || number == number::SUBSCRIPTION) {
             // The name decides about the shard, and a verification has it.
             let prefix = Type::of(&resource).map_or("", |of| of.name);
-            resource.set("id", Value::Text(format!("{prefix}_{:016x}", rand::random::<u64>())));
+            resource.set("id", Value::Text(format!("{prefix}_{:016x}", banyan_client::number_for_name())));
         }
         if address.is_cse_base() {
             address = self.below_cse_base(&mut resource).await?.into();

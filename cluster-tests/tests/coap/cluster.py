@@ -1,0 +1,184 @@
+"""A node and its edges as processes, and requests to them over HTTP."""
+
+import json
+import os
+import re
+import socket
+import subprocess
+import tempfile
+import time
+import unittest
+import urllib.error
+import urllib.parse
+import urllib.request
+from pathlib import Path
+
+BANYAN = Path(os.environ["PROGRAMS"]) / "banyan"
+IDENTITY, KEY, OWNER = "meter", "sesame", "/m2m/applications/meter"
+KEYS = f'coap.keys = [{{ identity = "{IDENTITY}", key_hex = "{KEY.encode().hex()}", entity = "{OWNER}" }}]'
+KNOWN_ADDRESS = "127.0.0.7"
+
+
+def free_port():
+    """Returns a port that is free for TCP and UDP, below those that the kernel hands out."""
+    while True:
+        port = 7000 + int.from_bytes(os.urandom(2)) % 3000
+        try:
+            with socket.create_server(("127.0.0.1", port)), socket.socket(type=socket.SOCK_DGRAM) as udp:
+                udp.bind(("127.0.0.1", port))
+        except OSError:
+            continue
+        if port not in free_port.taken:
+            free_port.taken.add(port)
+            return port
+
+
+free_port.taken = set()
+
+
+def wait_for(what, probe, seconds=30):
+    end = time.monotonic() + seconds
+    while not (result := probe()):
+        assert time.monotonic() < end, f"not within {seconds} s: {what}"
+        time.sleep(0.05)
+    return result
+
+
+def http(port, method, path, body=None, headers=None):
+    """Returns the status, the body and the headers of the response; status 0 if nobody listens."""
+    fields = {"Host": "nscl", "From": "/m2m", "Accept": "application/json, */*;q=0.1", "Content-Type": "application/json", **(headers or {})}
+    octets = json.dumps(body).encode() if isinstance(body, dict) else body
+    request = urllib.request.Request(f"http://127.0.0.1:{port}{path}", octets, fields, method=method)
+    try:
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=60) as response:
+            return response.status, response.read(), response.headers
+    except urllib.error.HTTPError as error:
+        with error:
+            return error.code, error.read(), error.headers
+    except urllib.error.URLError:
+        return 0, b"", {}
+
+
+class Program:
+    def __init__(self, folder, role, settings, *arguments):
+        self.admin = free_port()
+        file = folder / f"{role}-{self.admin}.toml"
+        file.write_text(f'admin = "127.0.0.1:{self.admin}"\n{settings}')
+        self.log = file.with_suffix(".log")
+        with self.log.open("w") as log:
+            self.process = subprocess.Popen([BANYAN, role, "--config", file, *arguments], stdout=log, stderr=log)
+
+    def wait_until_ready(self):
+        def is_ready():
+            assert self.process.poll() is None, self.log.read_text()
+            return http(self.admin, "GET", "/readyz")[0] == 200
+
+        wait_for("ready", is_ready, 60)
+
+    def kill(self):
+        self.process.kill()
+        self.process.wait()
+
+
+class Edge(Program):
+    def __init__(self, folder, node, is_open):
+        self.http, self.coap, self.coaps = free_port(), free_port(), free_port()
+        settings = f"""
+            listen = "127.0.0.1:{self.http}"
+            nodes = ["{node}"]
+            plaintext = true
+            {"open" if is_open else "plaintext_credentials"} = true
+            onem2m.enabled = true
+            [coap]
+            plain = [{{ source = "{KNOWN_ADDRESS}", entity = "{OWNER}" }}]
+            listen = "127.0.0.1:{self.coap}"
+            listen_tcp = "127.0.0.1:{self.coap}"
+            listen_dtls = "127.0.0.1:{self.coaps}"
+            public_host = "127.0.0.1"
+            awake_ms = 1000
+        """
+        secrets = folder / f"secrets-{self.http}.toml"
+        password = f'credentials = [{{ user = "{IDENTITY}", password = "{KEY}", entity = "{OWNER}" }}]'
+        secrets.write_text(f"{KEYS}\n{'' if is_open else password}")
+        super().__init__(folder, "edge", settings, "--credentials", secrets)
+
+    def sessions(self):
+        return int(re.search(rb"^banyan_edge_coap_sessions (\d+)", http(self.admin, "GET", "/metrics")[1], re.MULTILINE)[1])
+
+
+class ClusterTest(unittest.TestCase):
+    """The tests of a class share a node, and an edge that stays."""
+
+    @classmethod
+    def setUpClass(cls):
+        cls.folder = Path(cls.enterClassContext(tempfile.TemporaryDirectory()))
+        cls.node = f"127.0.0.1:{free_port()}"
+        (cls.folder / "kek").write_text("5a" * 32)
+        settings = f"""
+            data = "{cls.folder}/data"
+            listen = "{cls.node}"
+            founders = ["{cls.node}"]
+            authorities = ["nscl"]
+            replication_factor = 1
+            shards = 2
+            plaintext = true
+            keys.kek = "{cls.folder}/kek"
+        """
+        node = Program(cls.folder, "node", settings)
+        cls.addClassCleanup(node.kill)
+        node.wait_until_ready()
+        cls.edge = Edge(cls.folder, cls.node, is_open=True)
+        cls.addClassCleanup(cls.edge.kill)
+        cls.edge.wait_until_ready()
+
+    def tearDown(self):
+        for log in self.folder.glob("*.log"):
+            text = log.read_text()
+            if "SHOW_LOGS" in os.environ:
+                print(text)
+            self.assertNotIn("panicked", text)
+
+    def another_edge(self, is_open=True):
+        edge = Edge(self.folder, self.node, is_open)
+        self.addCleanup(edge.kill)
+        edge.wait_until_ready()
+        return edge
+
+    def ask(self, status, method, path, body=None, **headers):
+        """Returns the body of a response that must have this status."""
+        actual, text, _ = http(self.edge.http, method, path, body, {name.replace("_", "-"): value for name, value in headers.items()})
+        self.assertEqual(actual, status, text)
+        return text
+
+    def location(self, status, path, body):
+        """Returns the path in the response to a POST."""
+        actual, text, headers = http(self.edge.http, "POST", path, body)
+        self.assertEqual(actual, status, text)
+        return urllib.parse.urlsplit(headers["Location"]).path
+
+    def text_at(self, path):
+        return http(self.edge.http, "GET", path)[1].decode()
+
+    def wait_for_text(self, path, wanted, seconds=30):
+        try:
+            wait_for(f"{wanted} at {path}", lambda: wanted in self.text_at(path), seconds)
+        except AssertionError as error:
+            self.fail(f"{error}: {self.text_at(path)}")
+
+    def container(self, name):
+        """Creates an application with a container; returns the path of its contentInstances."""
+        application = f"/m2m/applications/{name}"
+        self.ask(201, "POST", "/m2m/applications", {"application": {"appId": name}}, From=application)
+        self.ask(201, "POST", f"{application}/containers", {"container": {"id": "data"}}, From=application)
+        return f"{application}/containers/data/contentInstances"
+
+    def store(self, instances, text):
+        self.ask(201, "POST", instances, text.encode(), Content_Type="text/plain")
+
+    def count(self, instances):
+        return json.loads(self.ask(200, "GET", instances))["contentInstances"]["currentNrOfInstances"]
+
+    def ctl(self, *arguments):
+        result = subprocess.run([BANYAN, "ctl", "--node", self.node, *arguments], capture_output=True, text=True, timeout=60, check=False)
+        self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
+        return result.stdout

@@ -1,0 +1,98 @@
+"""Measures an edge: PROGRAMS=target/release cluster-tests/tests/coap/check measure"""
+
+import ctypes
+import os
+import socket
+import statistics
+import time
+from pathlib import Path
+
+from aiocoap import GET, POST, Message
+from cluster import IDENTITY, KEY, OWNER, ClusterTest
+from wire import message
+
+SESSIONS, REQUESTS, TURNS = 19_000, 1_000, 5
+POINTER = ctypes.c_void_p
+OPENSSL = ctypes.CDLL("libssl.so.3")
+OPENSSL.DTLS_client_method.restype = OPENSSL.SSL_CTX_new.restype = OPENSSL.SSL_new.restype = POINTER
+
+
+@ctypes.CFUNCTYPE(ctypes.c_uint, POINTER, POINTER, POINTER, ctypes.c_uint, POINTER, ctypes.c_uint)
+def login(_ssl, _hint, identity, _identity_max, key, _key_max):
+    ctypes.memmove(identity, IDENTITY.encode(), len(IDENTITY) + 1)
+    ctypes.memmove(key, KEY.encode(), len(KEY))
+    return len(KEY)
+
+
+CONTEXT = POINTER(OPENSSL.SSL_CTX_new(POINTER(OPENSSL.DTLS_client_method())))
+OPENSSL.SSL_CTX_set_cipher_list(CONTEXT, b"PSK-AES128-CCM8:@SECLEVEL=0")
+OPENSSL.SSL_CTX_set_psk_client_callback(CONTEXT, login)
+
+
+class Session:
+    """A session of DTLS from an address of its own. The edge keeps it when it is left."""
+
+    def __init__(self, number, port):
+        self.udp = socket.socket(type=socket.SOCK_DGRAM)
+        self.udp.bind((f"127.1.{number // 250}.{number % 250 + 1}", 0))
+        self.udp.connect(("127.0.0.1", port))
+        self.ssl = POINTER(OPENSSL.SSL_new(CONTEXT))
+        OPENSSL.SSL_set_fd(self.ssl, self.udp.fileno())
+        assert OPENSSL.SSL_connect(self.ssl) == 1
+
+    def exchange(self, request):
+        octets, answer = request.encode(), ctypes.create_string_buffer(2_048)
+        OPENSSL.SSL_write(self.ssl, octets, len(octets))
+        length = OPENSSL.SSL_read(self.ssl, answer, len(answer))
+        return Message.decode(answer.raw[:length])
+
+    def leave(self):
+        OPENSSL.SSL_free(self.ssl)
+        self.udp.close()
+
+
+class Costs(ClusterTest):
+    def microseconds(self):
+        tasks = Path(f"/proc/{self.edge.process.pid}/task").iterdir()
+        return sum(int((task / "schedstat").read_text().split()[0]) for task in tasks) / 1_000
+
+    def kibibytes(self):
+        return int(Path(f"/proc/{self.edge.process.pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE") / 1_024
+
+    def test_requests(self):
+        instances = self.container("meter")
+        session = Session(0, self.edge.coaps)
+        self.addCleanup(session.leave)
+        web = self.enterContext(socket.create_connection(("127.0.0.1", self.edge.http)))
+
+        def by_http(line, body=""):
+            fields = f"Host: nscl\r\nFrom: {OWNER}\r\nContent-Type: text/plain\r\nContent-Length: {len(body)}"
+            web.sendall(f"{line} HTTP/1.1\r\n{fields}\r\n\r\n{body}".encode())
+            return web.recv(65_536).startswith(b"HTTP/1.1 20")
+
+        def by_coap(code, path, payload=b""):
+            return session.exchange(message(code, path, payload)).code.is_successful()
+
+        latest = f"{instances}/latest/content"
+        ways = {
+            "create by HTTP": lambda: by_http(f"POST {instances}", "21.5"),
+            "create by DTLS": lambda: by_coap(POST, instances, b"21.5"),
+            "read by HTTP": lambda: by_http(f"GET {latest}"),
+            "read by DTLS": lambda: by_coap(GET, latest),
+        }
+        costs = {name: [] for name in ways}
+        for _ in range(TURNS):
+            for name, way in ways.items():
+                before = self.microseconds()
+                self.assertTrue(all(way() for _ in range(REQUESTS)), name)
+                costs[name].append((self.microseconds() - before) / REQUESTS)
+        for name, turns in costs.items():
+            print(f"{name}: {statistics.median(turns):.0f} us of the edge's CPU")
+
+    def test_sessions(self):
+        memory, cpu, start = self.kibibytes(), self.microseconds(), time.monotonic()
+        for number in range(1, SESSIONS + 1):
+            Session(number, self.edge.coaps).leave()
+        rate, cost = SESSIONS / (time.monotonic() - start), (self.microseconds() - cpu) / SESSIONS
+        self.assertGreaterEqual(self.edge.sessions(), SESSIONS)
+        print(f"{SESSIONS} sessions: {(self.kibibytes() - memory) / SESSIONS:.0f} KiB each; {rate:.0f} handshakes a second, {cost:.0f} us each")

@@ -1,0 +1,45 @@
+// Runs Wakaama, as the package node-red-contrib-lwm2m has it, without Node-RED: node wakaama.js NAME PORT [IDENTITY KEY]
+// Prints what the server does to it. Each line of its input is a new temperature.
+const { EventEmitter } = require("node:events");
+const { createInterface } = require("node:readline");
+const [name, port, identity, key] = process.argv.slice(2);
+
+let Client;
+require("./.tools/node_modules/node-red-contrib-lwm2m")({
+  _: (text) => text,
+  settings: { get: () => "secret" },
+  nodes: {
+    getNode() {},
+    registerType(type, kind) {
+      Object.setPrototypeOf(kind.prototype, EventEmitter.prototype);
+      if (type === "lwm2m client") Client = kind;
+    },
+    createNode(node) {
+      EventEmitter.call(node);
+      node.credentials = { pskIdentity: identity, presharedKey: key };
+      for (const level of ["log", "warn", "error", "trace", "debug"]) node[level] = () => {};
+    },
+  },
+});
+
+const sensor = {
+  5700: { type: "FLOAT", value: 21.5, acl: "RW" },
+  5750: { type: "STRING", value: "hall", acl: "RW" },
+  5605: { type: "FUNCTION", acl: "E" },
+};
+const client = new Client({
+  clientName: name,
+  clientPort: "0",
+  serverHost: "127.0.0.1",
+  serverPort: port,
+  enableDTLS: Boolean(identity),
+  requestBootstrap: Boolean(process.env.BOOTSTRAP),
+  lifetimeSec: 60,
+  useIPv4: true,
+  hideSensitiveInfo: true,
+  objects: JSON.stringify({ 3303: { 0: sensor } }),
+});
+client.on("clientStateChanged", console.log).on("object-event", (event) => console.log(event.eventType, event.uri));
+createInterface({ input: process.stdin })
+  .on("line", (line) => client.objectStore.write("/3303/0/5700", Number(line)))
+  .on("close", () => process.kill(process.pid, "SIGINT"));

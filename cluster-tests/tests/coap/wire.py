@@ -1,0 +1,95 @@
+"""Single messages over UDP, as aiocoap writes and reads them, and a NAT."""
+
+import os
+import select
+import socket
+import threading
+
+from aiocoap import ACK, CON, EMPTY, RST, Message
+
+
+def udp_socket(address="127.0.0.1"):
+    udp = socket.socket(type=socket.SOCK_DGRAM)
+    udp.bind((address, 0))
+    return udp
+
+
+def message(code, target="", payload=b"", **options):
+    path, _, query = target.partition("?")
+    result = Message(code=code, payload=payload, **options)
+    result.opt.uri_path = [segment for segment in path.split("/") if segment]
+    result.opt.uri_query = query.split("&") if query else []
+    result.mtype, result.mid, result.token = CON, int.from_bytes(os.urandom(2)), os.urandom(4)
+    return result
+
+
+def reply(to, code=EMPTY, payload=b"", mtype=ACK, **options):
+    result = Message(code=code, payload=payload, **options)
+    result.mtype, result.mid, result.token = mtype, to.mid, b"" if code == EMPTY else to.token
+    return result
+
+
+class Peer:
+    """A port from which a test speaks to an edge."""
+
+    def __init__(self, test, port, address="127.0.0.1"):
+        self.udp = test.enterContext(udp_socket(address))
+        self.server = ("127.0.0.1", port)
+
+    def send(self, what):
+        self.udp.sendto(what if isinstance(what, bytes) else what.encode(), self.server)
+
+    def datagrams(self, seconds):
+        """Returns all that arrives until there is silence for so long, and answers nothing."""
+        result = []
+        while select.select([self.udp], [], [], seconds)[0]:
+            result.append(self.udp.recv(2048))
+        return result
+
+    def receive(self, seconds=30):
+        """Returns the next request or response. Answers pings, and goes on with the edge that has sent last."""
+        self.udp.settimeout(seconds)
+        while True:
+            octets, self.server = self.udp.recvfrom(2048)
+            received = Message.decode(octets)
+            if received.code != EMPTY:
+                if received.code.is_response() and received.mtype == CON:
+                    self.send(reply(received))
+                return received
+            if received.mtype == CON:
+                self.send(reply(received, mtype=RST))
+
+    def exchange(self, request):
+        self.send(request)
+        while (response := self.receive()).token != request.token:
+            pass
+        return response
+
+
+class Nat:
+    """Passes the datagrams of one client on to `target`, from a port that can change."""
+
+    def __init__(self, test, target):
+        self.target = target
+        self.sockets = [test.enterContext(udp_socket()) for _ in range(3)]
+        self.inside, self.outside, _ = self.sockets
+        self.port = self.inside.getsockname()[1]
+        self.is_open = True
+        thread = threading.Thread(target=self.run)
+        thread.start()
+        test.addCleanup(thread.join)
+        test.addCleanup(setattr, self, "is_open", False)
+
+    def change_port(self):
+        self.outside = self.sockets[2]
+
+    def run(self):
+        client = None
+        while self.is_open:
+            for ready in select.select([self.inside, self.outside], [], [], 0.05)[0]:
+                octets, source = ready.recvfrom(4096)
+                if ready is self.inside:
+                    client = source
+                    self.outside.sendto(octets, ("127.0.0.1", self.target))
+                elif ready is self.outside:
+                    self.inside.sendto(octets, client)

@@ -1,0 +1,294 @@
+//! CoAP over DTLS 1.2 with pre-shared keys (docs/decisions/0082-coap-is-translated-to-http.md).
+//!
+//! A ClientHello is answered by one short HelloVerifyRequest, without any state. A new handshake runs beside the session of its
+//! address, and replaces it when it is complete (RFC 6347 4.2.8). A record from an unknown port is tried on some sessions of the
+//! same IP address, because a NAT changes ports.
+
+mod handshake;
+mod hello;
+mod session;
+
+pub(super) use session::Session;
+
+use super::{Link, Server, link::Route, proof::Challenges, udp};
+use crate::{
+    mid::PskError,
+    request::{rates::Rates, source::Source},
+};
+use banyan_metrics::Gauge;
+use banyan_model::{
+    Timestamp,
+    security::{KeyRef, M2mNodeId},
+};
+use banyan_program::clock;
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use handshake::{Context, Handshake};
+use hello::{ClientHello, hello_verify_request, records};
+use lru::LruCache;
+use parking_lot::Mutex;
+use std::{
+    collections::{BTreeSet, HashMap},
+    net::SocketAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+use tokio::{net::UdpSocket, sync::mpsc, time::timeout};
+use zeroize::Zeroizing;
+
+/// Limit of handshakes in progress; each takes about 50 KiB.
+const HANDSHAKES_MAX: usize = 2_048;
+/// Limit of datagrams that wait for one of them.
+const WAITING_MAX: usize = 8;
+/// Time limit for a handshake: some radios need ten seconds for a round trip.
+const HANDSHAKE_WITHIN: Duration = Duration::from_secs(60);
+/// Time after which a silent session is forgotten.
+const SILENCE_MAX: Duration = Duration::from_secs(2 * 24 * 3_600);
+/// Number of sessions on which a record from an unknown port is tried, and how many of their records may have been lost.
+const CANDIDATES_MAX: usize = 16;
+const LOST_MAX: u64 = 64;
+
+/// The owner of a pre-shared key.
+#[derive(Clone)]
+pub struct PskOwner {
+    /// The identity that names the key.
+    pub identity: Vec<u8>,
+    /// The key.
+    pub key: Zeroizing<Vec<u8>>,
+    /// The entity that the key proves: a URI or a local path.
+    pub entity: String,
+    /// For a key that the cluster may revoke: what it is made from, whose that is, and when it expires.
+    pub origin: Option<(KeyRef, M2mNodeId, Timestamp)>,
+}
+
+/// The future of a look-up: the owner, `None` for an unknown identity, or the reason why that is not known now.
+pub type KeyFuture<'a> = BoxFuture<'a, Result<Option<PskOwner>, String>>;
+
+/// Knows the keys of a listener.
+pub trait PskLookup: Send + Sync + 'static {
+    /// Looks up an identity that a peer has named.
+    fn find<'a>(&'a self, identity: &'a [u8], peer: SocketAddr) -> KeyFuture<'a>;
+
+    /// Hears why a handshake does not succeed. The identity is empty if the peer has not got that far.
+    fn refused(&self, identity: &[u8], peer: SocketAddr, why: &str);
+}
+
+/// A port for DTLS, with its sessions.
+pub struct DtlsListener {
+    socket: Arc<UdpSocket>,
+    context: Context,
+    keys: Arc<dyn PskLookup>,
+    cookies: Challenges,
+    /// Limits handshakes and searches for a session, for each network.
+    rates: Option<Rates>,
+    sessions_max: usize,
+    gauge: Gauge,
+    /// Counts the calls of [`DtlsListener::close_sessions`].
+    revocations: AtomicU64,
+    peers: Mutex<Peers>,
+}
+
+struct Peers {
+    sessions: LruCache<SocketAddr, Arc<Session>>,
+    /// The keys of `sessions`, in which those of one IP address are neighbours.
+    addresses: BTreeSet<SocketAddr>,
+    /// The random number of each ClientHello, and the way to its handshake.
+    handshakes: HashMap<SocketAddr, (Vec<u8>, mpsc::Sender<Bytes>)>,
+}
+
+impl DtlsListener {
+    /// Creates a listener. Beyond `sessions_max` the session that has been silent longest ends. `gauge` counts the sessions.
+    ///
+    /// # Errors
+    /// [`PskError`].
+    pub fn new(
+        socket: Arc<UdpSocket>,
+        keys: Arc<dyn PskLookup>,
+        sessions_max: usize,
+        handshakes_per_second: u32,
+        gauge: Gauge,
+    ) -> Result<Arc<DtlsListener>, PskError> {
+        let peers =
+            Peers { sessions: LruCache::unbounded(), addresses: BTreeSet::new(), handshakes: HashMap::new() };
+        Ok(Arc::new(DtlsListener {
+            socket,
+            context: Context::new()?,
+            keys,
+            cookies: Challenges::new(),
+            rates: Rates::new(handshakes_per_second),
+            sessions_max,
+            gauge,
+            revocations: AtomicU64::new(0),
+            peers: Mutex::new(peers),
+        }))
+    }
+
+    /// Takes datagrams, until it is dropped.
+    pub async fn serve(self: &Arc<Self>, server: &Arc<Server>) {
+        udp::receive_all(&self.socket, |datagram, source| self.receive(server, datagram, source)).await;
+    }
+
+    /// Returns the owners of all sessions.
+    pub fn owners(&self) -> Vec<PskOwner> {
+        self.peers.lock().sessions.iter().map(|(_, session)| session.owner.clone()).collect()
+    }
+
+    /// Ends the sessions of some owners. Handshakes that have their key already begin again.
+    pub fn close_sessions(&self, is_meant: impl Fn(&PskOwner) -> bool) {
+        let peers = self.peers.lock();
+        self.revocations.fetch_add(1, Ordering::AcqRel);
+        peers
+            .sessions
+            .iter()
+            .filter(|(_, session)| is_meant(&session.owner))
+            .for_each(|(_, session)| session.close());
+    }
+
+    fn receive(self: &Arc<Self>, server: &Arc<Server>, datagram: Bytes, source: SocketAddr) {
+        let Some(first) = records(&datagram).next() else {
+            server.counters.malformed.inc();
+            return;
+        };
+        if let Some(hello) = first.client_hello() {
+            return self.greet(&hello, datagram.clone(), source);
+        }
+        let session = {
+            let mut peers = self.peers.lock();
+            if let Some((_, handshake)) =
+                peers.handshakes.get(&source).filter(|_| !first.is_application_data())
+            {
+                if handshake.try_send(datagram).is_err() {
+                    server.counters.dropped.inc();
+                }
+                return;
+            }
+            peers.sessions.get(&source).cloned()
+        };
+        let open = |session: Arc<Session>| {
+            if session.owner.origin.as_ref().is_some_and(|(.., expiry)| expiry.0 <= clock::now_ms()) {
+                session.close();
+            }
+            let messages = session.open(datagram.clone(), first.sequence(), source);
+            (!messages.is_empty()).then_some((session, messages))
+        };
+        let search = || {
+            let (address, (session, messages)) = self
+                .candidates(source, first.sequence())
+                .find_map(|(address, session)| Some((address, open(session)?)))?;
+            let mut peers = self.peers.lock();
+            peers.remove(address);
+            peers.insert(source, Arc::clone(&session));
+            Some((session, messages))
+        };
+        let contents = session.and_then(open).or_else(|| first.is_application_data().then(search)?);
+        let Some((session, messages)) = contents else { return };
+        for message in messages {
+            let link =
+                Link { endpoint: Arc::clone(&server.endpoint), route: Route::Dtls(Arc::clone(&session)) };
+            server.receive_datagram(link, message);
+        }
+    }
+
+    /// Returns the sessions at other ports of an IP address whose next record may have this sequence, the likeliest first.
+    fn candidates(
+        &self,
+        source: SocketAddr,
+        sequence: u64,
+    ) -> impl Iterator<Item = (SocketAddr, Arc<Session>)> {
+        let mut candidates = Vec::new();
+        if self.admits(source) {
+            let peers = self.peers.lock();
+            let ports = SocketAddr::new(source.ip(), 0)..=SocketAddr::new(source.ip(), u16::MAX);
+            for address in peers.addresses.range(ports).filter(|address| **address != source) {
+                let Some(session) = peers.sessions.peek(address) else { continue };
+                let lead = session.lead_of(sequence).filter(|lead| *lead <= LOST_MAX);
+                candidates
+                    .extend(lead.map(|lead| (lead, session.last_heard(), *address, Arc::clone(session))));
+            }
+        }
+        candidates.sort_by_key(|(lead, last_heard, ..)| (*lead, std::cmp::Reverse(*last_heard)));
+        candidates.into_iter().take(CANDIDATES_MAX).map(|(.., address, session)| (address, session))
+    }
+
+    fn admits(&self, source: SocketAddr) -> bool {
+        self.rates.as_ref().is_none_or(|rates| rates.take(Source::of(source).network()).is_ok())
+    }
+
+    fn greet(self: &Arc<Self>, hello: &ClientHello<'_>, datagram: Bytes, source: SocketAddr) {
+        if !self.cookies.is_right(source, hello.random(), hello.cookie) {
+            // Never limited: some devices do not repeat their first message.
+            return udp::send(
+                &self.socket,
+                &hello_verify_request(self.cookies.of(source, hello.random())),
+                source,
+            );
+        }
+        let mut peers = self.peers.lock();
+        // A running handshake repeats its answer by itself.
+        let is_running = peers.handshakes.get(&source).is_some_and(|(random, _)| random == hello.random());
+        if is_running || peers.handshakes.len() >= HANDSHAKES_MAX || !self.admits(source) {
+            return;
+        }
+        let (sender, receiver) = mpsc::channel(WAITING_MAX);
+        sender.try_send(datagram).expect("a new channel has room");
+        peers.handshakes.insert(source, (hello.random().to_vec(), sender));
+        tokio::spawn(Arc::clone(self).shake_hands(source, hello.without_cookie(), receiver));
+    }
+
+    async fn shake_hands(
+        self: Arc<Self>,
+        address: SocketAddr,
+        first_hello: Vec<u8>,
+        mut datagrams: mpsc::Receiver<Bytes>,
+    ) {
+        let handshake = async { Handshake::new(&self, address, first_hello)?.finish(&mut datagrams).await };
+        let result =
+            timeout(HANDSHAKE_WITHIN, handshake).await.unwrap_or_else(|_| Err("it took too long".to_owned()));
+        drop(datagrams);
+        let mut peers = self.peers.lock();
+        if peers.handshakes.get(&address).is_some_and(|(_, sender)| sender.is_closed()) {
+            peers.handshakes.remove(&address);
+        }
+        let (stream, owner, revocations) = match result {
+            Ok(parts) => parts,
+            Err(why) => return tracing::debug!(%address, why, "handshake failed"),
+        };
+        let may_be_revoked =
+            owner.origin.is_some() && revocations != self.revocations.load(Ordering::Acquire);
+        let session =
+            Arc::new(Session::new(stream, owner, Arc::clone(&self.socket), address, self.gauge.clone()));
+        peers.insert(address, Arc::clone(&session));
+        peers.trim(self.sessions_max);
+        session.flush();
+        if may_be_revoked {
+            session.close();
+        }
+    }
+}
+
+impl Peers {
+    fn insert(&mut self, address: SocketAddr, session: Arc<Session>) {
+        self.addresses.insert(address);
+        self.sessions.put(address, session).into_iter().for_each(|older| older.discard());
+    }
+
+    fn remove(&mut self, address: SocketAddr) -> Option<Arc<Session>> {
+        self.addresses.remove(&address);
+        self.sessions.pop(&address)
+    }
+
+    /// Ends the sessions that have been silent longest, while there are too many or they are too old.
+    fn trim(&mut self, sessions_max: usize) {
+        while let Some((address, session)) = self.sessions.peek_lru()
+            && (self.sessions.len() > sessions_max
+                || session.is_closed()
+                || session.last_heard().elapsed() > SILENCE_MAX)
+        {
+            let address = *address;
+            self.remove(address).into_iter().for_each(|session| session.close());
+        }
+    }
+}

@@ -1,0 +1,311 @@
+//! The way to one peer, whatever the transport: confirmable messages with their repetitions, and requests with their responses
+//! (RFC 7252 4.2, 5.3).
+
+use super::{Code, Kind, Message, PskOwner, dtls::Session, proof::Proofs, tcp::Connection};
+use bytes::Bytes;
+use parking_lot::Mutex;
+use std::{
+    collections::HashMap,
+    hash::{BuildHasher, Hash, RandomState},
+    net::SocketAddr,
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicU16, Ordering},
+    },
+    time::Duration,
+};
+use tokio::{net::UdpSocket, sync::oneshot, time::timeout};
+
+const ACK_TIMEOUT: Duration = Duration::from_secs(2);
+const TRANSMISSIONS: usize = 5;
+/// The part of the octets for an unproved address that a message of ours may take, with its repetitions. The rest is for the
+/// answer to the request that has caused it.
+const UNPROVED_SHARE: usize = 84;
+/// A Reset repeats the 16 bits of a ping's id, so two make a proof that nobody guesses.
+const PINGS: usize = 2;
+const PING_TRANSMISSIONS: usize = 4;
+/// A ping is repeated sooner than a message: libcoap answers only one in a quarter of a second.
+const PING_TIMEOUT: Duration = Duration::from_millis(400);
+
+/// The reason why a message has no answer.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum LinkError {
+    /// Nothing came back.
+    #[error("no answer")]
+    Silent,
+    /// The peer has sent a Reset.
+    #[error("the peer rejects the message")]
+    Rejected,
+    /// The session or connection has ended.
+    #[error("the session has ended")]
+    Closed,
+    /// The blocks of its answer do not fit together, or are too many.
+    #[error("{0}")]
+    Blocks(&'static str),
+}
+
+/// The way to one peer; cheap to clone.
+#[derive(Clone)]
+pub struct Link {
+    pub(super) endpoint: Arc<Endpoint>,
+    pub(super) route: Route,
+}
+
+#[derive(Clone)]
+pub(super) enum Route {
+    Udp { socket: Arc<UdpSocket>, address: SocketAddr, is_proved: bool },
+    Dtls(Arc<Session>),
+    Tcp(Arc<Connection>),
+}
+
+/// Tells peers apart.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(super) enum LinkId {
+    Address(SocketAddr),
+    Session(u64),
+}
+
+/// Our end of all links: the messages that wait for an answer.
+pub(super) struct Endpoint {
+    acknowledgements: Waiters<(LinkId, u16)>,
+    /// By token. Over plain UDP the response may come from another port, so the key has no address.
+    responses: Waiters<(Option<u64>, Bytes)>,
+    /// The next message ids. Peers share these counters, so that none needs an entry of its own.
+    ids: Box<[AtomicU16]>,
+    pub(super) hasher: RandomState,
+    pub(super) proofs: Proofs,
+}
+
+type Waiters<K> = Mutex<HashMap<K, oneshot::Sender<Message>>>;
+
+/// Removes a waiter when it gives up.
+struct WaiterGuard<'a, K: Hash + Eq>(&'a Waiters<K>, K);
+
+impl<K: Hash + Eq> Drop for WaiterGuard<'_, K> {
+    fn drop(&mut self) {
+        self.0.lock().remove(&self.1);
+    }
+}
+
+fn wait_for<K: Hash + Eq + Clone>(
+    waiters: &Waiters<K>,
+    key: K,
+) -> (WaiterGuard<'_, K>, oneshot::Receiver<Message>) {
+    let (sender, receiver) = oneshot::channel();
+    waiters.lock().insert(key.clone(), sender);
+    (WaiterGuard(waiters, key), receiver)
+}
+
+fn hand_over<K: Hash + Eq>(waiters: &Waiters<K>, key: &K, message: &Message) -> bool {
+    let waiter = waiters.lock().remove(key);
+    waiter.is_some_and(|waiter| waiter.send(message.clone()).is_ok())
+}
+
+impl Endpoint {
+    pub(super) fn new(id_counters: usize) -> Arc<Endpoint> {
+        Arc::new(Endpoint {
+            acknowledgements: Mutex::default(),
+            responses: Mutex::default(),
+            ids: (0..id_counters).map(|_| AtomicU16::new(rand::random())).collect(),
+            hasher: RandomState::new(),
+            proofs: Proofs::new(),
+        })
+    }
+}
+
+impl Link {
+    /// Returns the present address of the peer.
+    pub fn address(&self) -> SocketAddr {
+        match &self.route {
+            Route::Udp { address, .. } => *address,
+            Route::Dtls(session) => session.address(),
+            Route::Tcp(connection) => connection.address,
+        }
+    }
+
+    /// Returns the owner of the key of a DTLS session.
+    pub fn owner(&self) -> Option<&PskOwner> {
+        match &self.route {
+            Route::Dtls(session) => Some(&session.owner),
+            Route::Udp { .. } | Route::Tcp(_) => None,
+        }
+    }
+
+    /// Returns the number of its session or connection; `None` over plain UDP.
+    pub fn session(&self) -> Option<u64> {
+        match &self.route {
+            Route::Udp { .. } => None,
+            Route::Dtls(session) => Some(session.number),
+            Route::Tcp(connection) => Some(connection.number),
+        }
+    }
+
+    /// Returns true over TCP.
+    pub fn is_reliable(&self) -> bool {
+        matches!(self.route, Route::Tcp(_))
+    }
+
+    /// Returns true once its session or connection has ended.
+    pub fn is_closed(&self) -> bool {
+        match &self.route {
+            Route::Udp { .. } => false,
+            Route::Dtls(session) => session.is_closed(),
+            Route::Tcp(connection) => connection.end.is_cancelled(),
+        }
+    }
+
+    /// Ends its session or connection.
+    pub fn close(&self) {
+        match &self.route {
+            Route::Udp { .. } => {}
+            Route::Dtls(session) => session.close(),
+            Route::Tcp(connection) => connection.end.cancel(),
+        }
+    }
+
+    /// Sends a confirmable message, and returns its acknowledgement.
+    ///
+    /// # Errors
+    /// [`LinkError`].
+    pub async fn confirm(&self, mut message: Message) -> Result<Message, LinkError> {
+        if self.is_reliable() {
+            return self.send(&message).map(|()| Message::default());
+        }
+        message.kind = Kind::Confirmable;
+        message.id = self.next_id();
+        let mut transmissions = TRANSMISSIONS;
+        if !self.is_proved() {
+            match UNPROVED_SHARE / message.to_datagram().len() {
+                0 => drop(self.proved().await?),
+                allowed => transmissions = transmissions.min(allowed),
+            }
+        }
+        match self.repeat(&message, ACK_TIMEOUT, transmissions).await? {
+            Message { kind: Kind::Reset, .. } => Err(LinkError::Rejected),
+            acknowledgement => Ok(acknowledgement),
+        }
+    }
+
+    /// Sends a request in one message, and returns its response. It gets a random token unless it has one.
+    ///
+    /// # Errors
+    /// [`LinkError`].
+    pub async fn request(&self, mut request: Message, limit: Duration) -> Result<Message, LinkError> {
+        if request.token.is_empty() {
+            request.token = rand::random::<[u8; 8]>().to_vec().into();
+        }
+        let (_guard, response) = wait_for(&self.endpoint.responses, (self.session(), request.token.clone()));
+        let exchange = async {
+            let mut response = pin!(async { response.await.map_err(|_| LinkError::Closed) });
+            // A separate response may overtake the acknowledgement.
+            let acknowledgement = tokio::select! {
+                biased;
+                response = &mut response => {
+                    // Only the peer knew the token.
+                    self.add_proof();
+                    return response;
+                }
+                acknowledgement = self.confirm(request) => acknowledgement?,
+            };
+            // Some devices leave the token out of an error.
+            if acknowledgement.code == Code::EMPTY { response.await } else { Ok(acknowledgement) }
+        };
+        timeout(limit, exchange).await.unwrap_or(Err(LinkError::Silent))
+    }
+
+    /// Has the peer prove its address by answering pings, unless it has done so. The returned link never asks again.
+    ///
+    /// # Errors
+    /// [`LinkError::Silent`].
+    pub async fn proved(&self) -> Result<Link, LinkError> {
+        if !self.is_proved() {
+            for _ in 0..PINGS {
+                self.repeat(
+                    &Message::empty(Kind::Confirmable, rand::random()),
+                    PING_TIMEOUT,
+                    PING_TRANSMISSIONS,
+                )
+                .await?;
+            }
+            self.add_proof();
+        }
+        let mut link = self.clone();
+        if let Route::Udp { is_proved, .. } = &mut link.route {
+            *is_proved = true;
+        }
+        Ok(link)
+    }
+
+    pub(super) fn is_proved(&self) -> bool {
+        match &self.route {
+            Route::Udp { address, is_proved, .. } => *is_proved || self.endpoint.proofs.has(*address),
+            Route::Dtls(_) | Route::Tcp(_) => true,
+        }
+    }
+
+    pub(super) fn add_proof(&self) {
+        if let Route::Udp { address, .. } = &self.route {
+            self.endpoint.proofs.add(*address);
+        }
+    }
+
+    pub(super) fn id(&self) -> LinkId {
+        self.session().map_or_else(|| LinkId::Address(self.address()), LinkId::Session)
+    }
+
+    pub(super) fn next_id(&self) -> u16 {
+        let ids = &self.endpoint.ids;
+        let counter = self.endpoint.hasher.hash_one(self.id()) % ids.len() as u64;
+        ids[usize::try_from(counter).expect("less than a length")].fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// Sends a message once.
+    pub(super) fn send(&self, message: &Message) -> Result<(), LinkError> {
+        match &self.route {
+            Route::Tcp(connection) => connection.send(message.to_frame()),
+            Route::Udp { .. } | Route::Dtls(_) => self.send_datagram(&message.to_datagram()),
+        }
+    }
+
+    pub(super) fn send_datagram(&self, datagram: &[u8]) -> Result<(), LinkError> {
+        match &self.route {
+            Route::Udp { socket, address, .. } => {
+                super::udp::send(socket, datagram, *address);
+                Ok(())
+            }
+            Route::Dtls(session) => session.send(datagram),
+            Route::Tcp(_) => Ok(()),
+        }
+    }
+
+    /// Passes an acknowledgement, a Reset or a response to whoever waits for it. Returns false if nobody does.
+    pub(super) fn take_answer(&self, message: &Message) -> bool {
+        let Endpoint { acknowledgements, responses, .. } = &*self.endpoint;
+        let is_response = message.code.is_response()
+            && hand_over(responses, &(self.session(), message.token.clone()), message);
+        let is_acknowledgement = matches!(message.kind, Kind::Acknowledgement | Kind::Reset)
+            && hand_over(acknowledgements, &(self.id(), message.id), message);
+        is_response || is_acknowledgement
+    }
+
+    /// Sends a confirmable message at growing intervals, until its acknowledgement or a Reset comes.
+    async fn repeat(
+        &self,
+        message: &Message,
+        first_pause: Duration,
+        transmissions: usize,
+    ) -> Result<Message, LinkError> {
+        let (_guard, mut answer) = wait_for(&self.endpoint.acknowledgements, (self.id(), message.id));
+        let datagram = message.to_datagram();
+        let mut pause = first_pause.mul_f64(rand::random_range(1.0..1.5));
+        for _ in 0..transmissions {
+            self.send_datagram(&datagram)?;
+            if let Ok(answer) = timeout(pause, &mut answer).await {
+                return answer.map_err(|_| LinkError::Silent);
+            }
+            pause *= 2;
+        }
+        Err(LinkError::Silent)
+    }
+}

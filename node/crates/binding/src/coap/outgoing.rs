@@ -1,0 +1,184 @@
+//! Sends a request of HTTP to a `coap://` address, as CoAP: notifies, and requests that are passed on (RFC 8075).
+
+use super::{
+    Code, Kind, Link, LinkError, Message, OCTETS, TransferLimits, formats,
+    link::{Endpoint, Route},
+    mapping::{self, ETSI_HEADERS, HOPS_MAX, REQUESTING_ENTITY, text},
+    option, udp,
+};
+use crate::percent;
+use bytes::Bytes;
+use data_encoding::HEXLOWER;
+use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, header};
+use std::{
+    io,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
+use tokio::net::UdpSocket;
+
+/// The port of an address that names none.
+pub(crate) const PORT: u16 = 5_683;
+const BLOCK_BYTES: usize = 512;
+
+/// The reason why a request has no answer.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum OutgoingError {
+    #[error("{0} is no address of one peer")]
+    Address(SocketAddr),
+    #[error("no answer from the port")]
+    Socket(#[from] io::Error),
+    #[error(transparent)]
+    Link(#[from] LinkError),
+}
+
+/// Sends a request from a port of its own, and returns the whole answer. The caller limits the time.
+pub(crate) async fn send(
+    request: &Request<Bytes>,
+    address: SocketAddr,
+    answer_bytes_max: usize,
+) -> Result<Response<Bytes>, OutgoingError> {
+    if !udp::is_one_peer(address) {
+        return Err(OutgoingError::Address(address));
+    }
+    let message = match to_coap(request) {
+        Ok(message) => message,
+        Err(refusal) => return Ok(to_response(refusal)),
+    };
+    let any: IpAddr =
+        if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let socket = Arc::new(UdpSocket::bind((any, 0)).await?);
+    socket.connect(address).await?;
+    socket.writable().await?;
+    let route = Route::Udp { socket: Arc::clone(&socket), address, is_proved: true };
+    let link = Link { endpoint: Endpoint::new(1), route };
+    let limits =
+        TransferLimits { block_bytes: BLOCK_BYTES, answer_bytes_max, timeout: Duration::from_secs(3_600) };
+    tokio::select! {
+        response = link.exchange(message, limits) => Ok(to_response(response?)),
+        error = take_answers(&socket, &link) => Err(error.into()),
+    }
+}
+
+async fn take_answers(socket: &UdpSocket, link: &Link) -> io::Error {
+    let mut buffer = vec![0; udp::DATAGRAM_BYTES_MAX];
+    loop {
+        let length = match socket.recv(&mut buffer).await {
+            Ok(length) => length,
+            Err(error) => return error,
+        };
+        let Ok(message) = Message::from_datagram(Bytes::copy_from_slice(&buffer[..length])) else { continue };
+        if message.kind == Kind::Confirmable {
+            let kind = if message.code.is_response() { Kind::Acknowledgement } else { Kind::Reset };
+            udp::send(socket, &Message::empty(kind, message.id).to_datagram(), link.address());
+        }
+        link.take_answer(&message);
+    }
+}
+
+/// Returns the request of CoAP, or the response in its place if it cannot be said there.
+fn to_coap(request: &Request<Bytes>) -> Result<Message, Message> {
+    let headers = request.headers();
+    let mut message = Message::new(match *request.method() {
+        Method::POST => Code::POST,
+        Method::PUT => Code::PUT,
+        Method::DELETE => Code::DELETE,
+        _ => Code::GET,
+    });
+    let hops: usize = headers
+        .get_all(header::VIA)
+        .iter()
+        .map(|via| via.as_bytes().split(|octet| *octet == b',').count())
+        .sum();
+    if hops >= HOPS_MAX {
+        return Err(Message::diagnostic(Code::HOP_LIMIT_REACHED, "Hop-Limit: the request runs in a loop"));
+    }
+    if hops > 0 {
+        message.set_number(option::HOP_LIMIT, u32::try_from(HOPS_MAX - hops).unwrap_or(1));
+    }
+    let decode = |text: &str| percent::decode(text, false).unwrap_or_else(|| text.to_owned());
+    let mut texts = Vec::new();
+    let segments = request.uri().path().split('/').filter(|segment| !segment.is_empty());
+    texts.extend(segments.map(|segment| (option::URI_PATH, decode(segment))));
+    let parameters =
+        request.uri().query().unwrap_or_default().split('&').filter(|parameter| !parameter.is_empty());
+    texts.extend(parameters.map(|parameter| (option::URI_QUERY, decode(parameter))));
+    texts
+        .extend(text(headers, "from").map(|from| (option::URI_QUERY, format!("{REQUESTING_ENTITY}={from}"))));
+    for name in headers.keys().map(HeaderName::as_str).filter(|name| name.starts_with(ETSI_HEADERS)) {
+        texts.extend(text(headers, name).map(|value| (option::URI_QUERY, format!("{name}={value}"))));
+    }
+    for (number, text) in texts {
+        if text.len() > 255 {
+            return Err(Message::diagnostic(
+                Code::BAD_REQUEST,
+                "a segment or parameter has more than the 255 octets of CoAP",
+            ));
+        }
+        message.add(number, text);
+    }
+    add_conditions(request, &mut message)?;
+    if !request.body().is_empty() {
+        message.set_number(
+            option::CONTENT_FORMAT,
+            text(headers, "content-type").and_then(formats::format_of).unwrap_or(OCTETS),
+        );
+        message.payload = request.body().clone();
+    }
+    if let Some(format) = text(headers, "accept").and_then(formats::format_of) {
+        message.set_number(option::ACCEPT, format);
+    }
+    mapping::add_onem2m_options(headers, &mut message);
+    Ok(message)
+}
+
+/// Adds the conditions of a write. One that CoAP does not have fails: without it the write would be another one.
+fn add_conditions(request: &Request<Bytes>, message: &mut Message) -> Result<(), Message> {
+    let headers = request.headers();
+    let failed = || Message::diagnostic(Code::PRECONDITION_FAILED, "CoAP has no such condition");
+    if message.code == Code::GET {
+        return Ok(());
+    }
+    for tag in text(headers, "if-match").into_iter().flat_map(|tags| tags.split(',')).map(str::trim) {
+        let hex = if tag == "*" { "" } else { tag.trim_matches('"') };
+        let octets = HEXLOWER.decode(hex.as_bytes()).ok().filter(|octets| octets.len() <= 8);
+        message.add(option::IF_MATCH, octets.ok_or_else(failed)?);
+    }
+    match text(headers, "if-none-match") {
+        Some("*") => message.add(option::IF_NONE_MATCH, Bytes::new()),
+        Some(_) => return Err(failed()),
+        None => {}
+    }
+    if headers.contains_key(header::IF_UNMODIFIED_SINCE) { Err(failed()) } else { Ok(()) }
+}
+
+fn to_response(message: Message) -> Response<Bytes> {
+    let status = match message.code {
+        Code::CREATED => StatusCode::CREATED,
+        code if code.is_success() && message.payload.is_empty() => StatusCode::NO_CONTENT,
+        code if code.is_success() => StatusCode::OK,
+        Code::BAD_OPTION | Code::INCOMPLETE | Code::PROXYING_NOT_SUPPORTED => StatusCode::BAD_GATEWAY,
+        code => StatusCode::from_u16(100 * u16::from(code.class()) + u16::from(code.detail()))
+            .unwrap_or(StatusCode::BAD_GATEWAY),
+    };
+    let mut fields = mapping::fields_of(&message);
+    let mut add =
+        |name: &str, value: Option<String>| fields.extend(value.map(|value| (name.to_owned(), value)));
+    add("etag", message.value(option::ETAG).map(|tag| format!("\"{}\"", HEXLOWER.encode(tag))));
+    add(
+        "location",
+        message.value(option::LOCATION_PATH).map(|_| mapping::path(&message, option::LOCATION_PATH)),
+    );
+    let pause = message.number(option::MAX_AGE).filter(|_| message.code == Code::SERVICE_UNAVAILABLE);
+    add("retry-after", pause.map(|seconds| seconds.to_string()));
+    let mut response = Response::new(message.payload);
+    *response.status_mut() = status;
+    for (name, value) in fields {
+        match (HeaderName::try_from(&name), HeaderValue::try_from(value)) {
+            (Ok(name), Ok(value)) => drop(response.headers_mut().append(name, value)),
+            _ => tracing::debug!(name, "an option of an answer has control characters"),
+        }
+    }
+    response
+}

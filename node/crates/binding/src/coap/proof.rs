@@ -1,0 +1,65 @@
+//! The addresses that have shown that they receive what is sent to them, so that nobody is flooded in the name of another.
+
+use aws_lc_rs::hmac;
+use banyan_program::clock;
+use lru::LruCache;
+use parking_lot::Mutex;
+use std::{net::SocketAddr, time::Duration};
+use subtle::ConstantTimeEq;
+use tokio::time::Instant;
+
+/// The most that a source gets for one message before it has proved its address (RFC 9175 2.4).
+pub const UNPROVED_BYTES_MAX: usize = 136;
+const PROVED_FOR: Duration = Duration::from_secs(600);
+const ADDRESSES_MAX: usize = 100_000;
+/// A challenge is good in its own period and the next one.
+const PERIOD_SECONDS: u64 = 60;
+
+/// Values that only the receiver at an address can know. Nothing is stored for them.
+pub(super) struct Challenges(hmac::Key);
+
+impl Challenges {
+    pub(super) fn new() -> Challenges {
+        Challenges(hmac::Key::new(hmac::HMAC_SHA256, &rand::random::<[u8; 32]>()))
+    }
+
+    /// Returns the challenge for an address and something that it has sent.
+    pub(super) fn of(&self, address: SocketAddr, context: &[u8]) -> [u8; 12] {
+        self.in_period(address, context, period())
+    }
+
+    pub(super) fn is_right(&self, address: SocketAddr, context: &[u8], value: &[u8]) -> bool {
+        let periods = [period(), period().saturating_sub(1)];
+        periods.iter().any(|period| self.in_period(address, context, *period).ct_eq(value).into())
+    }
+
+    fn in_period(&self, address: SocketAddr, context: &[u8], period: u64) -> [u8; 12] {
+        let tag = hmac::sign(&self.0, &[format!("{period} {address} ").as_bytes(), context].concat());
+        *tag.as_ref().first_chunk().expect("SHA-256 has 32 octets")
+    }
+}
+
+fn period() -> u64 {
+    clock::since_1970().as_secs() / PERIOD_SECONDS
+}
+
+/// The addresses that were proved lately.
+pub(super) struct Proofs(Mutex<LruCache<SocketAddr, Instant>>);
+
+impl Proofs {
+    pub(super) fn new() -> Proofs {
+        Proofs(Mutex::new(LruCache::unbounded()))
+    }
+
+    pub(super) fn add(&self, address: SocketAddr) {
+        let mut proofs = self.0.lock();
+        proofs.put(address, Instant::now());
+        if proofs.len() > ADDRESSES_MAX {
+            proofs.pop_lru();
+        }
+    }
+
+    pub(super) fn has(&self, address: SocketAddr) -> bool {
+        self.0.lock().peek(&address).is_some_and(|time| time.elapsed() < PROVED_FOR)
+    }
+}

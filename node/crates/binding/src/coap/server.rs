@@ -1,0 +1,387 @@
+//! Answers the messages of all transports (RFC 7252 4, 5.2).
+//!
+//! A peer that sends too much gets silence, and repeats its message: many devices give up for good after an error.
+
+use super::{
+    Block, Blocks, Code, Kind, Link, Message, UNPROVED_BYTES_MAX,
+    blocks::Step,
+    link::{Endpoint, Route},
+    mapping, option,
+    proof::Challenges,
+    replies::Replies,
+};
+use crate::{
+    Budget,
+    request::{rates::Rates, source::Source},
+};
+use aws_lc_rs::digest;
+use banyan_program::clock;
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use std::{
+    hash::{BuildHasher, Hash, Hasher},
+    pin::pin,
+    sync::Arc,
+    time::Duration,
+};
+use tokio::{
+    sync::Semaphore,
+    time::{sleep, timeout},
+};
+
+/// Time after which a request is acknowledged, and answered later; its sender repeats it after 2 s.
+const SEPARATE_AFTER: Duration = Duration::from_secs(1);
+/// The octets of the pings that an unproved source may have got before its answer.
+const PING_BYTES: usize = 32;
+/// A message that comes again within the same period has the same [`Request::number`] at every edge.
+const REPETITION_SECONDS: u64 = 600;
+const ID_COUNTERS: usize = 4_096;
+const SWEEP_EVERY: Duration = Duration::from_secs(5);
+
+/// Answers requests.
+pub trait Service: Send + Sync + 'static {
+    /// Answers a complete request. `None`: it cannot be answered now, and its sender shall repeat it.
+    fn call<'a>(&'a self, request: Request, link: &'a Link) -> BoxFuture<'a, Option<Answer>>;
+
+    /// Takes a response for which no request waits. Returns true if it is a notification that was wanted and is stored.
+    fn notified<'a>(&'a self, notification: Message, link: &'a Link) -> BoxFuture<'a, bool>;
+}
+
+/// A request with all its blocks.
+#[derive(Debug)]
+pub struct Request {
+    /// Its options and payload.
+    pub message: Message,
+    /// For a write that may be repeated to another edge: a number that the repetition has there, too.
+    pub number: Option<u64>,
+}
+
+/// A response of any length.
+pub struct Answer {
+    /// Its code, options and payload.
+    pub message: Message,
+    /// Called once the response is on its way, or acknowledged if it was a separate one.
+    pub on_sent: Option<Box<dyn FnOnce() + Send>>,
+}
+
+impl From<Message> for Answer {
+    fn from(message: Message) -> Answer {
+        Answer { message, on_sent: None }
+    }
+}
+
+/// The limits of a server.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    /// The largest block that is sent: a power of two from 16 to 1,024.
+    pub block_bytes: usize,
+    /// Limit for the payload of a request.
+    pub body_bytes_max: usize,
+    /// Limit of messages that are being answered.
+    pub in_flight_max: usize,
+    /// Limit of messages a second from one source; 0 disables it.
+    pub source_messages_per_second: u32,
+}
+
+banyan_metrics::counters! {
+    /// Messages by what became of them.
+    pub struct MessageCounters {
+        /// Requests and notifications.
+        taken = "taken",
+        /// It came before.
+        repeated = "repeated",
+        /// It is no message of CoAP.
+        malformed = "malformed",
+        /// It is above a limit, and got no answer.
+        dropped = "dropped",
+        /// Its source did not prove its address, so the answer was cut or withheld.
+        unproved = "unproved",
+    }
+}
+
+/// The server behind all listeners of an edge.
+pub struct Server {
+    pub(super) endpoint: Arc<Endpoint>,
+    service: Arc<dyn Service>,
+    limits: Limits,
+    replies: Replies,
+    blocks: Blocks,
+    echoes: Challenges,
+    permits: Arc<Semaphore>,
+    rates: Option<Rates>,
+    pub(super) counters: Arc<MessageCounters>,
+}
+
+impl Server {
+    /// Creates a server. Blocks in memory count towards the budget.
+    pub fn new(
+        service: Arc<dyn Service>,
+        limits: Limits,
+        budget: Budget,
+        counters: Arc<MessageCounters>,
+    ) -> Arc<Server> {
+        Arc::new(Server {
+            endpoint: Endpoint::new(ID_COUNTERS),
+            service,
+            limits,
+            replies: Replies::new(),
+            blocks: Blocks::new(budget, limits.body_bytes_max),
+            echoes: Challenges::new(),
+            permits: Arc::new(Semaphore::new(limits.in_flight_max)),
+            rates: Rates::new(limits.source_messages_per_second),
+            counters,
+        })
+    }
+
+    /// Forgets unfinished transfers, until it is dropped.
+    pub async fn sweep(&self) {
+        loop {
+            sleep(SWEEP_EVERY).await;
+            self.blocks.sweep();
+        }
+    }
+
+    /// Takes no further requests, and waits until those in flight are answered.
+    pub async fn drain(&self) {
+        let all = u32::try_from(self.limits.in_flight_max).unwrap_or(u32::MAX);
+        self.permits.acquire_many(all).await.expect("it is never closed").forget();
+    }
+
+    /// Takes a datagram. Never waits.
+    pub(super) fn receive_datagram(self: &Arc<Self>, link: Link, datagram: Bytes) {
+        let message = match Message::from_datagram(datagram.clone()) {
+            Ok(message) => message,
+            Err(malformed) => {
+                self.counters.malformed.inc();
+                return malformed
+                    .confirmable_id
+                    .map_or((), |id| reply(&link, &Message::empty(Kind::Reset, id)));
+            }
+        };
+        let is_confirmable = message.kind == Kind::Confirmable;
+        if matches!(message.kind, Kind::Acknowledgement | Kind::Reset) {
+            link.take_answer(&message);
+            return;
+        }
+        if !self.admits(&link) {
+            return;
+        }
+        let is_request = (1..=7).contains(&message.code.0);
+        if !is_request && !message.code.is_response() {
+            // A ping, or a reserved code.
+            if is_confirmable {
+                reply(&link, &Message::empty(Kind::Reset, message.id));
+            }
+            return;
+        }
+        let hash = self.endpoint.hasher.hash_one((link.id(), &datagram));
+        if let Some(earlier) = self.replies.enter(hash) {
+            self.counters.repeated.inc();
+            // The source may have proved its address long ago.
+            if !earlier.is_empty() && (earlier.len() <= UNPROVED_BYTES_MAX || link.is_proved()) {
+                send(&link, &earlier);
+            }
+            return;
+        }
+        if link.take_answer(&message) {
+            return self.acknowledge(&link, &message, hash);
+        }
+        let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() else {
+            self.counters.dropped.inc();
+            return self.replies.forget(hash);
+        };
+        self.counters.taken.inc();
+        let server = Arc::clone(self);
+        tokio::spawn(async move {
+            if is_request {
+                server.answer_datagram(&link, message, &datagram, hash).await;
+            } else if server.service.notified(message.clone(), &link).await {
+                server.acknowledge(&link, &message, hash);
+            } else {
+                // No Reset: it stops the updates of some modems.
+                server.replies.forget(hash);
+            }
+            drop(permit);
+        });
+    }
+
+    /// Takes a message of TCP, and waits until there is room for it.
+    pub(super) async fn receive(self: &Arc<Self>, link: Link, message: Message) {
+        if link.take_answer(&message) {
+            return;
+        }
+        let is_admitted = self.admits(&link);
+        let permit = Arc::clone(&self.permits).acquire_owned().await.expect("it is never closed");
+        self.counters.taken.inc();
+        let server = Arc::clone(self);
+        tokio::spawn(async move {
+            if message.code.is_response() {
+                server.service.notified(message, &link).await;
+            } else {
+                let answer = if is_admitted { server.answer(&link, &message, None).await } else { None };
+                let Answer { message: mut response, on_sent } =
+                    answer.unwrap_or_else(|| unavailable().into());
+                response.token = message.token;
+                if link.send(&response).is_ok() {
+                    on_sent.into_iter().for_each(|on_sent| on_sent());
+                }
+            }
+            drop(permit);
+        });
+    }
+
+    fn admits(&self, link: &Link) -> bool {
+        let is_admitted =
+            self.rates.as_ref().is_none_or(|rates| rates.take(Source::of(link.address())).is_ok());
+        if !is_admitted {
+            self.counters.dropped.inc();
+        }
+        is_admitted
+    }
+
+    fn acknowledge(&self, link: &Link, message: &Message, hash: u64) {
+        if message.kind == Kind::Confirmable {
+            self.reply_once(link, &Message::empty(Kind::Acknowledgement, message.id), hash);
+        }
+    }
+
+    /// Sends the reply that repetitions of a message get, too.
+    fn reply_once(&self, link: &Link, reply: &Message, hash: u64) {
+        let datagram = reply.to_datagram();
+        send(link, &datagram);
+        self.replies.record(hash, datagram);
+    }
+
+    async fn answer_datagram(&self, link: &Link, request: Message, datagram: &[u8], hash: u64) {
+        if request.value(option::ECHO).is_some_and(|echo| self.echoes.is_right(link.address(), &[], echo)) {
+            link.add_proof();
+        }
+        let is_confirmable = request.kind == Kind::Confirmable;
+        let may_reach_others = link.session().is_none() && is_confirmable && request.code != Code::GET;
+        let number = may_reach_others.then(|| number_of(link, datagram));
+        let mut answer = pin!(async {
+            let Answer { message, on_sent } = self.answer(link, &request, number).await?;
+            Some(self.within_proof(link, &request, message, on_sent).await)
+        });
+        let mut is_separate = false;
+        let answer = match timeout(SEPARATE_AFTER, &mut answer).await {
+            Ok(answer) => answer,
+            Err(_) => {
+                // A separate response is repeated, which an unproved source must not cause.
+                is_separate = is_confirmable && link.is_proved();
+                if is_separate {
+                    self.acknowledge(link, &request, hash);
+                }
+                answer.await
+            }
+        };
+        let Some(Answer { mut message, on_sent }) =
+            answer.or_else(|| is_separate.then(|| unavailable().into()))
+        else {
+            self.counters.dropped.inc();
+            return self.replies.forget(hash);
+        };
+        message.token = request.token.clone();
+        if is_separate {
+            if let Err(error) = link.confirm(message).await {
+                return tracing::debug!(peer = %link.address(), %error, "a separate response did not arrive");
+            }
+        } else {
+            message.kind = if is_confirmable { Kind::Acknowledgement } else { Kind::NonConfirmable };
+            message.id = if is_confirmable { request.id } else { link.next_id() };
+            self.reply_once(link, &message, hash);
+        }
+        on_sent.into_iter().for_each(|on_sent| on_sent());
+    }
+
+    /// Returns the one message that answers a message.
+    async fn answer(&self, link: &Link, request: &Message, number: Option<u64>) -> Option<Answer> {
+        if let Err(refusal) = mapping::check_options(request) {
+            return Some(refusal.into());
+        }
+        let is_upload = Block::of(request, option::BLOCK1).is_some_and(|block| block.has_more);
+        let takes_memory = is_upload || request.number(option::OBSERVE) == Some(0);
+        if takes_memory && link.proved().await.is_err() {
+            return Some(self.challenge(link).into());
+        }
+        let key = self.transfer_key(link, request);
+        let size = if matches!(link.route, Route::Tcp(_)) { 1_024 } else { self.limits.block_bytes };
+        match self.blocks.receive(key, request, size) {
+            Step::Reply(reply) => Some(reply.into()),
+            Step::CarryOut(message) => {
+                let answer = self.service.call(Request { message, number }, link).await?;
+                Some(Answer { message: self.blocks.answer(key, request, answer.message, size), ..answer })
+            }
+        }
+    }
+
+    /// Returns a response if its receiver may get so many octets; otherwise what it gets in its place.
+    async fn within_proof(
+        &self,
+        link: &Link,
+        request: &Message,
+        mut response: Message,
+        on_sent: Option<Box<dyn FnOnce() + Send>>,
+    ) -> Answer {
+        let fits = |response: &Message| {
+            response.to_datagram().len() + request.token.len() + PING_BYTES <= UNPROVED_BYTES_MAX
+        };
+        if link.is_proved() || fits(&response) || link.proved().await.is_ok() {
+            return Answer { message: response, on_sent };
+        }
+        if request.code == Code::GET {
+            return self.challenge(link).into();
+        }
+        // It was carried out, so its sender must not be told to send it again.
+        self.counters.unproved.inc();
+        response.payload = Bytes::new();
+        for number in [option::CONTENT_FORMAT, option::BLOCK2, option::SIZE2] {
+            response.remove(number);
+        }
+        if fits(&response) { response.into() } else { Message::new(response.code).into() }
+    }
+
+    fn challenge(&self, link: &Link) -> Message {
+        self.counters.unproved.inc();
+        let mut challenge =
+            Message::diagnostic(Code::UNAUTHORIZED, "prove your address: repeat Echo, or answer pings");
+        challenge.add(option::ECHO, self.echoes.of(link.address(), &[]).to_vec());
+        challenge
+    }
+
+    /// Returns what all blocks of a request and of its answer have in common.
+    fn transfer_key(&self, link: &Link, request: &Message) -> u64 {
+        use option::{BLOCK1, BLOCK2, CONTENT_FORMAT, ECHO, ETAG, OBSERVE, SIZE1, SIZE2};
+        let mut hasher = self.endpoint.hasher.build_hasher();
+        (link.id(), request.code).hash(&mut hasher);
+        let differs = |number: u16| {
+            matches!(number, BLOCK1 | BLOCK2 | SIZE1 | SIZE2 | ECHO | ETAG | OBSERVE | CONTENT_FORMAT)
+        };
+        request.options().filter(|(number, _)| !differs(*number)).for_each(|option| option.hash(&mut hasher));
+        hasher.finish()
+    }
+}
+
+fn number_of(link: &Link, datagram: &[u8]) -> u64 {
+    let period = clock::since_1970().as_secs() / REPETITION_SECONDS;
+    let address = link.address();
+    let source = format!("{period} {} {} ", address.ip().to_canonical(), address.port());
+    let hash = digest::digest(&digest::SHA256, &[source.as_bytes(), datagram].concat());
+    u64::from_be_bytes(*hash.as_ref().first_chunk().expect("SHA-256 has 32 octets"))
+}
+
+fn unavailable() -> Message {
+    let mut response = Message::diagnostic(Code::SERVICE_UNAVAILABLE, "try again later");
+    response.set_number(option::MAX_AGE, 5);
+    response
+}
+
+fn reply(link: &Link, message: &Message) {
+    send(link, &message.to_datagram());
+}
+
+fn send(link: &Link, datagram: &[u8]) {
+    if let Err(error) = link.send_datagram(datagram) {
+        tracing::debug!(peer = %link.address(), %error, "a reply was not sent");
+    }
+}

@@ -1,0 +1,173 @@
+//! `[coap]`: listeners for CoAP and LwM2M.
+
+use super::{Config, ConfigError};
+use banyan_binding::coap::PskOwner;
+use banyan_management::lwm2m::Resources;
+use banyan_program::{error_chain::with_causes, settings_sample};
+use data_encoding::HEXLOWER_PERMISSIVE;
+use documented::DocumentedFields;
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::HashMap,
+    fmt, fs,
+    net::{IpAddr, SocketAddr},
+    path::PathBuf,
+};
+
+/// Limits for a pre-shared key and its identity (RFC 4279 5.3).
+const KEY_BYTES_MAX: usize = 64;
+const IDENTITY_BYTES_MAX: usize = 128;
+
+/// Listeners for CoAP, which also take devices of LwM2M. `[limits]` holds for them, too.
+#[derive(Clone, Debug, Deserialize, Serialize, DocumentedFields)]
+#[serde(deny_unknown_fields, default)]
+pub struct Coap {
+    /// Listener for plain CoAP over UDP; usually port 5683. Default: none.
+    pub listen: Option<SocketAddr>,
+    /// Listener for plain CoAP over TCP; usually port 5683. Default: none.
+    pub listen_tcp: Option<SocketAddr>,
+    /// Listener for CoAP over DTLS with pre-shared keys; usually port 5684. Default: none.
+    pub listen_dtls: Option<SocketAddr>,
+    /// The host at which devices reach these listeners; a bootstrap of LwM2M tells it to them. Default: that of `public_uri`.
+    pub public_host: Option<String>,
+    /// The largest block that is sent over UDP: a power of two from 16 to 1,024. Default 512.
+    pub block_bytes: usize,
+    /// Limit of DTLS sessions; a further one ends the one that has been silent longest. Default 20,000.
+    pub sessions_max: usize,
+    /// Time for which a device in queue mode listens after its last message. Default 93 s.
+    pub awake_ms: u64,
+    /// A table of further resources of LwM2M, with their types and the containers that they fill. Default: none.
+    pub resources: Option<PathBuf>,
+    /// Entities that are known by their address at the plain listeners. Whoever can send from it is taken for them.
+    pub plain: Vec<EntityOfAddress>,
+    /// Pre-shared keys for DTLS, beside those that the cluster knows.
+    pub keys: Vec<KeyEntry>,
+}
+
+/// A pre-shared key.
+#[derive(Clone, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct KeyEntry {
+    /// The name that its owner sends in the handshake.
+    pub identity: String,
+    /// The key as text.
+    #[serde(serialize_with = "settings_sample::hide")]
+    pub key: Option<String>,
+    /// The key in hexadecimal digits.
+    #[serde(serialize_with = "settings_sample::hide")]
+    pub key_hex: Option<String>,
+    /// Its entity: a URI or a local path.
+    pub entity: String,
+}
+
+impl fmt::Debug for KeyEntry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("KeyEntry")
+            .field("identity", &self.identity)
+            .field("entity", &self.entity)
+            .finish_non_exhaustive()
+    }
+}
+
+impl KeyEntry {
+    fn owner(&self) -> Result<PskOwner, &'static str> {
+        let key = match (&self.key, &self.key_hex) {
+            (Some(text), None) => text.clone().into_bytes(),
+            (None, Some(digits)) => HEXLOWER_PERMISSIVE
+                .decode(digits.trim().as_bytes())
+                .map_err(|_| "key_hex is pairs of hexadecimal digits")?,
+            _ => return Err("each has either key or key_hex"),
+        };
+        let identity = self.identity.clone().into_bytes();
+        if !(1..=KEY_BYTES_MAX).contains(&key.len()) || !(1..=IDENTITY_BYTES_MAX).contains(&identity.len()) {
+            return Err("a key has 1 to 64 octets, and its identity 1 to 128");
+        }
+        Ok(PskOwner { identity, key: key.into(), entity: self.entity.clone(), origin: None })
+    }
+}
+
+impl Config {
+    /// Returns the owners of the keys in the settings and in the file of credentials, by their identities.
+    pub(crate) fn pre_shared_keys(&self) -> Result<HashMap<Vec<u8>, PskOwner>, ConfigError> {
+        let wrong = |why| ConfigError::Setting { setting: "coap.keys", why };
+        let further = self.further.iter().flat_map(|further| &further.keys);
+        let mut owners = HashMap::new();
+        for entry in self.coap.keys.iter().chain(further) {
+            let owner = entry.owner().map_err(wrong)?;
+            if owners.insert(owner.identity.clone(), owner).is_some() {
+                return Err(wrong("an identity has two keys"));
+            }
+        }
+        Ok(owners)
+    }
+}
+
+/// An entity behind a plain listener.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct EntityOfAddress {
+    /// The address from which it sends.
+    pub source: IpAddr,
+    /// The entity: a URI or a local path.
+    pub entity: String,
+}
+
+impl Default for Coap {
+    fn default() -> Coap {
+        Coap {
+            listen: None,
+            listen_tcp: None,
+            listen_dtls: None,
+            public_host: None,
+            block_bytes: 512,
+            sessions_max: 20_000,
+            awake_ms: 93_000,
+            resources: None,
+            plain: Vec::new(),
+            keys: Vec::new(),
+        }
+    }
+}
+
+impl Coap {
+    /// Returns true if it proves peers by their keys or their addresses, so that they need no other credentials.
+    pub fn knows_peers(&self) -> bool {
+        self.listen_dtls.is_some() || !self.plain.is_empty()
+    }
+
+    pub(crate) fn listens(&self) -> bool {
+        self.listen.or(self.listen_tcp).or(self.listen_dtls).is_some()
+    }
+
+    pub(crate) fn read_resources(&self) -> Result<Resources, ConfigError> {
+        let Some(file) = &self.resources else { return Ok(Resources::default()) };
+        let wrong = |why: String| ConfigError::Parse { file: file.clone(), why: format!(" {why}") };
+        let octets = fs::read(file).map_err(|error| wrong(error.to_string()))?;
+        let text = String::from_utf8(octets).map_err(|_| wrong("not UTF-8".to_owned()))?;
+        Resources::default().with(&text).map_err(|error| wrong(with_causes(&error)))
+    }
+
+    pub(super) fn check(&self, config: &Config) -> Result<(), ConfigError> {
+        let wrong = |setting, why| Err(ConfigError::Setting { setting, why });
+        for (setting, address) in [("coap.listen", self.listen), ("coap.listen_tcp", self.listen_tcp)] {
+            if address.is_some_and(|address| address.ip().is_unspecified()) && !config.plaintext_anywhere {
+                return wrong(
+                    setting,
+                    "plain CoAP on every address of the machine: name one, or set plaintext_anywhere = true",
+                );
+            }
+            if address.is_some() && !config.open && !config.plaintext_credentials && self.plain.is_empty() {
+                let why = "plain CoAP proves nobody: set coap.listen_dtls instead, [[coap.plain]], or plaintext_credentials = true";
+                return wrong(setting, why);
+            }
+        }
+        if !self.block_bytes.is_power_of_two() || !(16..=1_024).contains(&self.block_bytes) {
+            return wrong("coap.block_bytes", "must be 16, 32, 64, 128, 256, 512 or 1024");
+        }
+        if self.sessions_max == 0 {
+            return wrong("coap.sessions_max", "must be more than 0");
+        }
+        config.pre_shared_keys()?;
+        self.read_resources().map(drop)
+    }
+}

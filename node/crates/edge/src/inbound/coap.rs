@@ -1,0 +1,256 @@
+//! Devices and applications that speak CoAP, and devices of LwM2M at the same ports (docs/coap.md).
+//!
+//! `keys` and `identity` know who asks, `tree` answers as the listeners of HTTP do, and `observe` keeps observers up to date.
+
+mod identity;
+mod keys;
+mod observe;
+mod tree;
+
+use super::{ClusterContext, EdgeContext, Inbound, Port, StartError, devices::LwM2m};
+use crate::{
+    Config,
+    cluster::Revocable,
+    config::millis,
+    outbound::{Delivery, Outbound},
+};
+use banyan_binding::{
+    Budget, NewConnection,
+    coap::{Answer, DtlsListener, Limits, Link, Message, Request, Server, Service},
+    http::{Channel, Plain},
+};
+use banyan_management::lwm2m::Resources;
+use banyan_proto::v1::{DeliveryJob, EdgeAbility, delivery_job::What};
+use futures_util::future::{BoxFuture, OptionFuture};
+use keys::{Keys, Revocations};
+use observe::Observers;
+use socket2::{Domain, Socket, Type};
+use std::{
+    io,
+    net::SocketAddr,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+use tokio::{net::UdpSocket, task::JoinSet, time::timeout};
+use tracing::{debug, error, info};
+use tree::Tree;
+
+/// The kernel's buffer for datagrams that wait, unless its own limit (`net.core.rmem_max`) is lower.
+const RECEIVE_BUFFER_BYTES: usize = 4 << 20;
+/// Blocks may take this part of `limits.bodies_bytes_max`, beside the bodies themselves.
+const BLOCKS_SHARE: usize = 4;
+
+/// The listeners of `[coap]`.
+pub(crate) struct Coap {
+    udp: Option<DatagramPort>,
+    dtls: Option<DatagramPort>,
+    tcp: Option<Port>,
+    resources: Arc<Resources>,
+    door: Arc<Door>,
+    server: Option<Arc<Server>>,
+    revocations: Option<Arc<Revocations>>,
+}
+
+struct DatagramPort {
+    setting: &'static str,
+    address: SocketAddr,
+    socket: Arc<UdpSocket>,
+}
+
+/// Answers requests once the cluster is known. Until then devices get silence, and repeat them.
+#[derive(Default)]
+struct Door(OnceLock<Arc<Services>>);
+
+struct Services {
+    tree: Arc<Tree>,
+    observers: Observers,
+    lwm2m: Arc<LwM2m>,
+}
+
+/// Does the jobs of nodes for peers whose way is known here.
+struct Jobs {
+    services: Arc<Services>,
+    /// For observers over plain UDP whose edge is gone.
+    plain: Option<(Arc<Server>, Arc<UdpSocket>)>,
+}
+
+impl Coap {
+    pub(crate) fn bind(config: &Config) -> Result<Coap, StartError> {
+        let settings = &config.coap;
+        Ok(Coap {
+            udp: DatagramPort::bind("coap.listen", settings.listen)?,
+            dtls: DatagramPort::bind("coap.listen_dtls", settings.listen_dtls)?,
+            tcp: Port::bind("coap.listen_tcp", settings.listen_tcp)?,
+            resources: Arc::new(settings.read_resources()?),
+            door: Arc::default(),
+            server: None,
+            revocations: None,
+        })
+    }
+}
+
+impl DatagramPort {
+    fn bind(setting: &'static str, address: Option<SocketAddr>) -> Result<Option<DatagramPort>, StartError> {
+        let Some(address) = address else { return Ok(None) };
+        let bind = || -> io::Result<DatagramPort> {
+            let socket = Socket::new(Domain::for_address(address), Type::DGRAM, None)?;
+            // Otherwise it gets the datagrams of every multicast group that the machine is in.
+            if address.is_ipv4() {
+                socket.set_multicast_all_v4(false)?
+            } else {
+                socket.set_multicast_all_v6(false)?
+            }
+            socket.set_recv_buffer_size(RECEIVE_BUFFER_BYTES)?;
+            socket.set_nonblocking(true)?;
+            socket.bind(&address.into())?;
+            let socket = UdpSocket::from_std(socket.into())?;
+            Ok(DatagramPort { setting, address: socket.local_addr()?, socket: Arc::new(socket) })
+        };
+        bind().map(Some).map_err(|source| StartError::Listen { address, source })
+    }
+}
+
+impl Inbound for Coap {
+    fn ports(&self) -> Vec<&Port> {
+        self.tcp.iter().collect()
+    }
+
+    fn serve(&mut self, edge: &EdgeContext, tasks: &mut JoinSet<()>) -> Result<(), StartError> {
+        let EdgeContext { config, metrics, stop, .. } = edge;
+        if !config.coap.listens() {
+            return Ok(());
+        }
+        for DatagramPort { setting, address, .. } in self.udp.iter().chain(&self.dtls) {
+            info!(%address, "{setting} takes CoAP");
+        }
+        let limits = Limits {
+            block_bytes: config.coap.block_bytes,
+            body_bytes_max: config.limits.body_bytes_max,
+            in_flight_max: config.limits.in_flight_max + config.limits.polls_max,
+            source_messages_per_second: config.limits.source_requests_per_second,
+        };
+        let budget =
+            Budget::new((config.limits.bodies_bytes_max / BLOCKS_SHARE).max(config.limits.body_bytes_max));
+        let server =
+            Server::new(Arc::clone(&self.door) as _, limits, budget, Arc::clone(&metrics.coap.messages));
+        let mut dtls = None;
+        if let Some(port) = &self.dtls {
+            let keys = Arc::new(Keys::new(edge)?);
+            let listener = DtlsListener::new(
+                Arc::clone(&port.socket),
+                Arc::clone(&keys) as _,
+                config.coap.sessions_max,
+                config.limits.handshakes_per_second,
+                metrics.coap.sessions.clone(),
+            )?;
+            self.revocations = Some(Arc::new(Revocations { keys, listener: Arc::clone(&listener) }));
+            dtls = Some(listener);
+        }
+        if let Some(port) = self.tcp.take() {
+            serve_tcp(port, &server, edge, tasks);
+        }
+        let udp = self.udp.as_ref().map(|port| Arc::clone(&port.socket));
+        let drain_timeout = millis(config.drain_timeout_ms);
+        let stop = stop.clone();
+        self.server = Some(Arc::clone(&server));
+        tasks.spawn(async move {
+            let plain = OptionFuture::from(udp.as_ref().map(|socket| server.serve_udp(socket)));
+            let secure = OptionFuture::from(dtls.as_ref().map(|listener| listener.serve(&server)));
+            let end = async {
+                stop.cancelled().await;
+                if timeout(drain_timeout, server.drain()).await.is_err() {
+                    debug!("requests of CoAP were still in flight when the edge stopped");
+                }
+            };
+            tokio::select! {
+                _ = async { tokio::join!(plain, secure, server.sweep()) } => {}
+                () = end => {}
+            }
+            // Otherwise devices need minutes to notice that they have to shake hands with another edge.
+            dtls.iter().for_each(|listener| listener.close_sessions(|_| true));
+        });
+        Ok(())
+    }
+
+    fn revocable(&self) -> Option<Arc<dyn Revocable>> {
+        Some(Arc::clone(self.revocations.as_ref()?) as _)
+    }
+
+    fn open(&mut self, edge: &EdgeContext, cluster: &ClusterContext) -> Vec<Box<dyn Outbound>> {
+        let Some(server) = &self.server else { return Vec::new() };
+        let tree = Arc::new(Tree::new(edge, cluster));
+        let port = |port: &Option<DatagramPort>| port.as_ref().map(|port| port.address.port());
+        let services = Arc::new(Services {
+            observers: Observers::new(Arc::clone(&tree), edge, cluster),
+            lwm2m: LwM2m::new(edge, cluster, Arc::clone(&self.resources), port(&self.udp), port(&self.dtls)),
+            tree,
+        });
+        if self.door.0.set(Arc::clone(&services)).is_err() {
+            error!("the door was open already");
+        }
+        let plain = self.udp.as_ref().map(|port| (Arc::clone(server), Arc::clone(&port.socket)));
+        vec![Box::new(Jobs { services, plain })]
+    }
+}
+
+fn serve_tcp(port: Port, server: &Arc<Server>, edge: &EdgeContext, tasks: &mut JoinSet<()>) {
+    info!(address = %port.address, "{} takes CoAP", port.setting);
+    let acceptor = banyan_binding::Acceptor { handshakes_per_second: 0, ..edge.acceptor() };
+    let channel = edge.metrics.with_connection_counters(port.setting, Arc::new(Plain) as Arc<dyn Channel>);
+    let server = Arc::clone(server);
+    let stop = edge.stop.clone();
+    tasks.spawn(async move {
+        let serve = |NewConnection { socket, address, half_open }| {
+            let server = Arc::clone(&server);
+            let channel = Arc::clone(&channel);
+            let stop = stop.clone();
+            async move {
+                match channel.accept(socket, address).await {
+                    Ok((stream, _)) => server.serve_connection(stream, address, half_open, &stop).await,
+                    Err(failure) => debug!(%address, %failure, "a connection was not taken"),
+                }
+            }
+        };
+        acceptor.serve(port.into_listener(), stop.cancelled(), || {}, serve).await;
+    });
+}
+
+impl Service for Door {
+    fn call<'a>(&'a self, request: Request, link: &'a Link) -> BoxFuture<'a, Option<Answer>> {
+        Box::pin(async move {
+            let Services { tree, observers, lwm2m } = &**self.0.get()?;
+            let entity = tree.proved_entity(link);
+            if LwM2m::is_meant(&request.message) {
+                return Box::pin(lwm2m.answer(request.message, link, entity)).await;
+            }
+            if Observers::is_meant(&request.message) {
+                return Some(Box::pin(observers.answer(request.message, link, entity)).await);
+            }
+            Some(tree.answer(request, link, entity.as_ref()).await)
+        })
+    }
+
+    fn notified<'a>(&'a self, notification: Message, link: &'a Link) -> BoxFuture<'a, bool> {
+        Box::pin(async move {
+            let Some(services) = self.0.get() else { return false };
+            services.lwm2m.notified(notification, link, services.tree.proved_entity(link)).await
+        })
+    }
+}
+
+impl Outbound for Jobs {
+    fn ability(&self) -> EdgeAbility {
+        EdgeAbility::Coap
+    }
+
+    fn deliver<'a>(&'a self, job: &'a DeliveryJob, limit: Duration) -> BoxFuture<'a, Delivery> {
+        Box::pin(async move {
+            if let Some(What::Wake(scl)) = &job.what {
+                return self.services.lwm2m.wake(job.job, scl);
+            }
+            let link_to =
+                |address| self.plain.as_ref().map(|(server, socket)| server.link_to(socket, address));
+            self.services.observers.notify(job, link_to, limit).await
+        })
+    }
+}

@@ -1,0 +1,40 @@
+//! The requestingEntity of a request that was translated from CoAP.
+
+use banyan_binding::identity::{Claims, Field, Identification, Identity, Peer, ResolveFuture, TokenClaim};
+use banyan_model::{Entity, Refusal, Scl, StatusCode};
+use http::HeaderName;
+use std::sync::Arc;
+
+/// The entity that the key or the address of a peer has proved. Only the edge sets it: no option becomes such a header.
+pub(super) const PROVED: HeaderName = HeaderName::from_static("x-banyan-proved");
+
+/// Takes the entity that was proved, or else the credentials in the request.
+pub(super) struct LinkIdentity {
+    pub(super) scl: Scl,
+    pub(super) credentials: Arc<dyn Identity>,
+}
+
+impl Identity for LinkIdentity {
+    fn requester(&self, peer: &Peer, claims: &Claims<'_>) -> Result<Identification, Refusal> {
+        let Some(proved) = claims.headers.and_then(|headers| headers.get(PROVED)) else {
+            return self.credentials.requester(peer, claims);
+        };
+        let proved = Entity(String::from_utf8_lossy(proved.as_bytes()).into_owned());
+        match claims.from {
+            Field::Absent => Ok(Identification::Known(proved)),
+            Field::Text(from) if self.scl.entity(from) == proved => Ok(Identification::Known(proved)),
+            _ => Err(Refusal::new(
+                StatusCode::Forbidden,
+                "RequestingEntity: the key speaks for another entity",
+            )),
+        }
+    }
+
+    fn resolve(&self, claim: TokenClaim) -> ResolveFuture<'_> {
+        self.credentials.resolve(claim)
+    }
+
+    fn is_proved(&self) -> bool {
+        self.credentials.is_proved()
+    }
+}

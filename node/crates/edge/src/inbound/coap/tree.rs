@@ -1,0 +1,165 @@
+//! Requests to the resource tree: each is translated into one of HTTP, and answered like that one.
+
+use super::identity::{LinkIdentity, PROVED};
+use crate::{
+    cluster::Forwarder,
+    inbound::{ClusterContext, EdgeContext, web::WebService},
+    metrics::CountingService,
+};
+use banyan_binding::{
+    Handler,
+    coap::{Answer, Code, Link, Message, Request, mapping, option},
+    http::{RequestBody, Response},
+    identity::{Claims, Identification, Identity, Peer},
+};
+use banyan_model::{Entity, Scl, primitive::ReferencePoint};
+use bytes::Bytes;
+use http::{HeaderValue, Method, header};
+use http_body_util::Full;
+use std::{collections::HashMap, net::IpAddr, sync::Arc};
+
+pub(super) struct Tree {
+    pub(super) scl: Scl,
+    pub(super) forwarder: Forwarder,
+    identity: Arc<dyn Identity>,
+    /// The entities that are known by their address.
+    sources: HashMap<IpAddr, Entity>,
+    for_applications: Arc<CountingService<WebService>>,
+    /// For SCLs, whose requests are those of mId.
+    for_scls: Arc<CountingService<WebService>>,
+}
+
+impl Tree {
+    pub(super) fn new(edge: &EdgeContext, cluster: &ClusterContext) -> Tree {
+        let scl = cluster.scl().clone();
+        let identity: Arc<dyn Identity> =
+            Arc::new(LinkIdentity { scl: scl.clone(), credentials: Arc::clone(&cluster.identity) });
+        let [for_applications, for_scls] =
+            edge.with_request_counters("CoAP", [WebService::default(), WebService::default()]);
+        for_applications.service.open_with_onem2m(edge, cluster, Arc::clone(&identity));
+        for_scls.service.open(cluster.binding(Arc::clone(&identity)).over(ReferencePoint::Mid));
+        let sources = edge
+            .config
+            .coap
+            .plain
+            .iter()
+            .map(|known| (known.source.to_canonical(), scl.entity(&known.entity)));
+        Tree {
+            sources: sources.collect(),
+            scl,
+            forwarder: cluster.forwarder().clone(),
+            identity,
+            for_applications,
+            for_scls,
+        }
+    }
+
+    /// Returns the entity that the key of a session proves, or that is known by the address of a plain peer.
+    pub(super) fn proved_entity(&self, link: &Link) -> Option<Entity> {
+        match link.owner() {
+            Some(owner) => Some(self.scl.entity(&owner.entity)),
+            None => self.sources.get(&link.address().ip().to_canonical()).cloned(),
+        }
+    }
+
+    /// Returns the entity of a request that was answered with success.
+    pub(super) async fn requester(
+        &self,
+        message: &Message,
+        link: &Link,
+        proved: Option<Entity>,
+    ) -> Option<Entity> {
+        if proved.is_some() {
+            return proved;
+        }
+        let request = mapping::to_http(message).ok()?;
+        match self.identity.requester(&peer(link), &Claims::from(request.headers())).ok()? {
+            Identification::Known(entity) => Some(entity),
+            Identification::Token(claim) => self.identity.resolve(claim).await.ok(),
+        }
+    }
+
+    pub(super) async fn answer(&self, request: Request, link: &Link, proved: Option<&Entity>) -> Answer {
+        let Request { message, number } = request;
+        let mut translation = match mapping::to_http(&message) {
+            Ok(translation) => translation,
+            Err(refusal) => return refusal.into(),
+        };
+        if message.code != Code::GET && message.value(option::IF_MATCH).is_some() {
+            match Box::pin(self.matching_tag(&message, &translation, link, proved)).await {
+                Ok(tag) => drop(translation.headers_mut().insert(header::IF_MATCH, tag)),
+                Err(refusal) => return refusal,
+            }
+        }
+        let response = banyan_client::as_one_request(number, self.respond(translation, link, proved)).await;
+        let mut answer = mapping::from_http(&message, response).await;
+        let response = &mut answer.message;
+        if response.code == Code::CONTENT
+            && message.values(option::ETAG).any(|tag| Some(tag) == response.value(option::ETAG))
+        {
+            response.code = Code::VALID;
+            response.payload = Bytes::new();
+            response.remove(option::CONTENT_FORMAT);
+        }
+        if response.code == Code::NOT_FOUND
+            && let Some(uri) = mapping::proxy_uri(&message)
+            && self.scl.local_path(&uri).is_none()
+            && !Box::pin(self.forwarder.is_claimed(uri)).await
+        {
+            response.code = Code::PROXYING_NOT_SUPPORTED;
+        }
+        answer
+    }
+
+    /// Returns the present ETag of the target, if the request has its hash in If-Match. The write then has it as its condition.
+    async fn matching_tag(
+        &self,
+        message: &Message,
+        write: &http::Request<Bytes>,
+        link: &Link,
+        proved: Option<&Entity>,
+    ) -> Result<HeaderValue, Answer> {
+        if message.values(option::IF_MATCH).any(Bytes::is_empty) {
+            return Ok(HeaderValue::from_static("*"));
+        }
+        // Each format has an ETag of its own.
+        for accept in ["application/xml, */*;q=0.1", "application/json, */*;q=0.1"] {
+            let mut read = write.clone().map(|_| Bytes::new());
+            *read.method_mut() = Method::GET;
+            read.headers_mut().insert(header::ACCEPT, HeaderValue::from_static(accept));
+            let response = self.respond(read, link, proved).await;
+            if !response.status().is_success() {
+                return Err(mapping::from_http(message, response).await);
+            }
+            let is_named = |tag: &&HeaderValue| {
+                message.values(option::IF_MATCH).any(|hash| *hash == mapping::entity_tag(tag.as_bytes()))
+            };
+            if let Some(tag) = response.headers().get(header::ETAG).filter(is_named) {
+                return Ok(tag.clone());
+            }
+        }
+        Err(Message::diagnostic(Code::PRECONDITION_FAILED, "If-Match: the resource has another ETag").into())
+    }
+
+    async fn respond(
+        &self,
+        mut request: http::Request<Bytes>,
+        link: &Link,
+        proved: Option<&Entity>,
+    ) -> Response {
+        if let Some(entity) = proved.and_then(|entity| HeaderValue::try_from(&entity.0).ok()) {
+            request.headers_mut().insert(PROVED, entity);
+        }
+        let path = proved.and_then(|entity| self.scl.local_path(&entity.0));
+        let is_scl =
+            path.is_some_and(|path| path.segments().first().is_some_and(|collection| collection == "scls"));
+        let service = if is_scl { &self.for_scls } else { &self.for_applications };
+        let peer = peer(link);
+        let request = request.map(|body| RequestBody::Right(Full::new(body)));
+        service.count(request, &peer, |request| service.service.respond(request, &peer)).await
+    }
+}
+
+fn peer(link: &Link) -> Peer {
+    Peer { address: link.address(), certificates: Vec::new(), secure: link.owner().is_some(), session: None }
+}

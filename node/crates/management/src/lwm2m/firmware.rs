@@ -1,0 +1,65 @@
+//! The progress of a firmware update, by the object 5.
+//!
+//! Devices skip states, so only the last state and result count, and a new version of the firmware.
+
+use super::{Entry, Value, objects::integer};
+
+/// The texts of Update Result, from 2 on.
+const FAILURES: [&str; 8] = [
+    "not enough flash memory",
+    "out of memory",
+    "the connection was lost during the download",
+    "the package fails its integrity check",
+    "unsupported package type",
+    "invalid URI",
+    "the update has failed",
+    "unsupported protocol",
+];
+/// The schemes of Protocol Support, by their numbers.
+const SCHEMES: [&str; 4] = ["coap", "coaps", "http", "https"];
+
+/// What an update needs next.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Progress {
+    /// The device is at work, or has not said yet.
+    Running,
+    /// The package is there, and the device must be told to install it.
+    Downloaded,
+    /// The new firmware runs.
+    Done,
+    /// The device reports a failure, with its Update Result.
+    Failed(i64, &'static str),
+}
+
+/// Judges the values of `/5/0`. `has_new_version`: the device runs another firmware than at the beginning.
+pub fn progress(entries: &[Entry], has_new_version: bool) -> Progress {
+    match (integer(entries, 3), integer(entries, 5)) {
+        (_, Some(result @ 2..)) => {
+            let text = usize::try_from(result - 2).ok().and_then(|index| FAILURES.get(index));
+            Progress::Failed(result, text.unwrap_or(&"the update has failed"))
+        }
+        _ if has_new_version => Progress::Done,
+        (Some(2), _) => Progress::Downloaded,
+        (Some(0), Some(1)) => Progress::Done,
+        _ => Progress::Running,
+    }
+}
+
+/// Returns true if the device cannot fetch a package from this URL itself, and takes it from its server.
+pub fn needs_push(entries: &[Entry], url: &str) -> bool {
+    let protocols: Vec<&Value> = entries
+        .iter()
+        .filter(|entry| entry.path.ids().get(2) == Some(&8))
+        .map(|entry| &entry.value)
+        .collect();
+    let scheme = url.split(':').next().unwrap_or_default();
+    let number =
+        (0..).zip(SCHEMES).find(|(_, known)| known.eq_ignore_ascii_case(scheme)).map(|(number, _)| number);
+    let lacks_scheme =
+        !protocols.is_empty() && number.is_none_or(|number| !protocols.contains(&&Value::Integer(number)));
+    match integer(entries, 9) {
+        Some(1) => true,
+        Some(2) => lacks_scheme,
+        _ => false,
+    }
+}

@@ -1,0 +1,100 @@
+//! The values of resources.
+
+use super::ResourcePath;
+use data_encoding::HEXLOWER_PERMISSIVE;
+use std::fmt;
+
+/// The type of a resource. A time is an integer of seconds since 1970.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[allow(missing_docs)]
+pub enum Kind {
+    Integer,
+    Float,
+    Boolean,
+    Text,
+    Opaque,
+    Link,
+}
+
+/// The value of a resource.
+#[derive(Clone, PartialEq, Debug)]
+#[allow(missing_docs)]
+pub enum Value {
+    Integer(i64),
+    Float(f64),
+    Boolean(bool),
+    Text(String),
+    Opaque(Vec<u8>),
+    /// An object and its instance.
+    Link(u16, u16),
+}
+
+/// A value that a device has reported.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Entry {
+    /// Its resource.
+    pub path: ResourcePath,
+    /// The value.
+    pub value: Value,
+    /// Its time as SenML has it: seconds since 1970, or from now if it is below 2^28.
+    pub time: Option<f64>,
+    /// Its unit, if the device names one.
+    pub unit: Option<String>,
+}
+
+impl Entry {
+    pub(super) fn new(path: ResourcePath, value: Value) -> Entry {
+        Entry { path, value, time: None, unit: None }
+    }
+}
+
+impl Value {
+    /// Reads a value as people and the format text write it. Without a type it is what it looks like.
+    pub fn parse(text: &str, kind: Option<Kind>) -> Option<Value> {
+        let trimmed = text.trim();
+        let float = || trimmed.parse().ok().filter(|number: &f64| number.is_finite());
+        match kind {
+            Some(Kind::Integer) => {
+                trimmed.parse().ok().or_else(|| float()?.to_string().parse().ok()).map(Value::Integer)
+            }
+            Some(Kind::Float) => float().map(Value::Float),
+            Some(Kind::Boolean) => match trimmed {
+                "1" | "true" => Some(Value::Boolean(true)),
+                "0" | "false" => Some(Value::Boolean(false)),
+                _ => None,
+            },
+            Some(Kind::Text) => Some(Value::Text(text.to_owned())),
+            Some(Kind::Opaque) => HEXLOWER_PERMISSIVE.decode(trimmed.as_bytes()).ok().map(Value::Opaque),
+            Some(Kind::Link) => {
+                let (object, instance) = trimmed.split_once(':')?;
+                Some(Value::Link(object.parse().ok()?, instance.parse().ok()?))
+            }
+            None => {
+                let number =
+                    || trimmed.parse().ok().map(Value::Integer).or_else(|| float().map(Value::Float));
+                let boolean = || trimmed.parse().ok().map(Value::Boolean);
+                number().or_else(boolean).or_else(|| Some(Value::Text(text.to_owned())))
+            }
+        }
+    }
+
+    /// Returns it in another type, if it says the same there.
+    pub(super) fn converted(&self, kind: Kind) -> Option<Value> {
+        let is_opaque = matches!(self, Value::Opaque(_)) || kind == Kind::Opaque;
+        Value::parse(&self.to_string(), Some(kind)).filter(|_| !is_opaque)
+    }
+}
+
+impl fmt::Display for Value {
+    /// Writes it so that [`Value::parse`] reads it.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Value::Integer(number) => write!(f, "{number}"),
+            Value::Float(number) => write!(f, "{number}"),
+            Value::Boolean(value) => write!(f, "{value}"),
+            Value::Text(text) => f.write_str(text),
+            Value::Opaque(octets) => f.write_str(&HEXLOWER_PERMISSIVE.encode(octets)),
+            Value::Link(object, instance) => write!(f, "{object}:{instance}"),
+        }
+    }
+}

@@ -1,0 +1,82 @@
+//! Jobs for peers of CoAP, to which only one edge has the way. Nobody is told which one that is, so all are asked, and the one that
+//! had it is asked alone the next time.
+
+use super::Edges;
+use banyan_proto::{
+    convert,
+    v1::{DeliveryJob, DeliveryOutcome, DeliveryResult, EdgeAbility},
+};
+use futures_util::future::join_all;
+use std::time::Duration;
+
+/// Limit of contacts whose edge is remembered. Beyond it all are forgotten.
+const HOLDERS_MAX: usize = 200_000;
+
+impl Edges {
+    /// Has the edge with the way to a job's contact carry it out. If there is none, any edge may try.
+    pub(super) async fn deliver_by_holder(
+        &self,
+        job: &DeliveryJob,
+        limit: Duration,
+    ) -> Option<DeliveryResult> {
+        let mut job = DeliveryJob { needs: EdgeAbility::Coap.into(), is_for_holder: true, ..job.clone() };
+        let last_holder = self.inner.state.lock().holders.remove(&job.contact);
+        for only in last_holder.map(Some).into_iter().chain([None]) {
+            let results = self.offer(&job, only, limit).await;
+            let is_complete = results.iter().all(Option::is_some);
+            let is_holder = |(_, result): &(u64, DeliveryResult)| {
+                !result.is_elsewhere || convert::outcome(result) == DeliveryOutcome::Accepted
+            };
+            let holder = results
+                .into_iter()
+                .flatten()
+                .filter(is_holder)
+                .min_by_key(|(_, result)| convert::outcome(result));
+            if let Some((edge, result)) = holder {
+                if convert::outcome(&result) == DeliveryOutcome::Accepted && !result.is_elsewhere {
+                    self.remember(job.contact, edge);
+                }
+                return Some(result);
+            }
+            // The edge that is busy or silent may be the one.
+            if !is_complete {
+                return None;
+            }
+        }
+        job.is_for_holder = false;
+        self.deliver_by_any(&job, limit).await
+    }
+
+    /// Returns the results of one edge, or of all that can do a job; `None` for each that has no slot or does not answer.
+    async fn offer(
+        &self,
+        job: &DeliveryJob,
+        only: Option<u64>,
+        limit: Duration,
+    ) -> Vec<Option<(u64, DeliveryResult)>> {
+        let answers: Vec<_> = {
+            let state = &mut *self.inner.state.lock();
+            let edges = state
+                .edges
+                .iter_mut()
+                .filter(|(id, edge)| edge.can_do(job) && only.is_none_or(|only| only == **id));
+            edges
+                .map(|(id, edge)| {
+                    (*id, (edge.free() > 0).then(|| edge.take(job, &mut state.next_job)).flatten())
+                })
+                .collect()
+        };
+        let results = answers.into_iter().map(|(id, answer)| async move {
+            Some((id, tokio::time::timeout(limit, answer?).await.ok()?.ok()?))
+        });
+        join_all(results).await
+    }
+
+    fn remember(&self, contact: String, edge: u64) {
+        let holders = &mut self.inner.state.lock().holders;
+        if holders.len() >= HOLDERS_MAX {
+            holders.clear();
+        }
+        holders.insert(contact, edge);
+    }
+}
