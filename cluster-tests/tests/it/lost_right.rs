@@ -144,9 +144,9 @@ fn a_lost_right_ends_a_subscription_that_sleeps() {
         expect("group", 201, reader.create(&groups, &readers).await);
         let subscriber = Subscriber::start().await;
 
-        let watched = grant(&cluster, "watched", READER).await;
-        let stream = watch(&cluster, &watched).await;
-        let lost = revoke(&mut owner, &watched).await;
+        let stream_right = grant(&cluster, "watched", READER).await;
+        let stream = watch(&cluster, &stream_right).await;
+        let lost = revoke(&mut owner, &stream_right).await;
         wait_for_end_of_stream(stream, lost).await;
 
         let changed = subscribe(&cluster, &subscriber, "changed", READER).await;
@@ -202,10 +202,10 @@ fn a_lost_right_is_told_to_nodes_without_a_replica_of_it() {
         let lost = revoke(&mut owner, &changed).await;
         wait_for_end(&subscriber, "changed", lost).await;
 
-        let watched = grant(&cluster, "watched", READER).await;
-        let stream = watch(&cluster, &watched).await;
+        let stream_right = grant(&cluster, "watched", READER).await;
+        let stream = watch(&cluster, &stream_right).await;
         wait_asleep(&cluster).await;
-        let lost = revoke(&mut owner, &watched).await;
+        let lost = revoke(&mut owner, &stream_right).await;
         wait_for_end_of_stream(stream, lost).await;
     });
 }

@@ -113,9 +113,9 @@ impl Desk {
             let is_enough = cut(&mut searches, addresses_max + 1);
             let places: Vec<ShardPlace> = searches.iter().filter_map(|search| search.next.clone()).collect();
             if places.is_empty() || (is_enough && search.filter.is_none()) {
-                let mut known = HashSet::new();
+                let mut distinct_addresses = HashSet::new();
                 let addresses = searches.into_iter().flat_map(|search| search.addresses);
-                return Ok(addresses.filter(|address| known.insert(address.clone())).collect());
+                return Ok(addresses.filter(|address| distinct_addresses.insert(address.clone())).collect());
             }
             let share = (PAGE / nodes.clamp(1, places.len())).max(PAGE_MIN).min(addresses_max + 1);
             let share = u32::try_from(share).unwrap_or(u32::MAX);
@@ -148,9 +148,9 @@ impl ShardSearch {
 
 /// Gives up all that comes after the first `count` different addresses. Returns false if there are not so many yet.
 fn cut(searches: &mut Vec<ShardSearch>, count: usize) -> bool {
-    let mut known = HashSet::new();
+    let mut distinct_addresses = HashSet::new();
     let end = searches.iter().enumerate().find_map(|(position, search)| {
-        let is_last = |address| known.insert(address) && known.len() == count;
+        let is_last = |address| distinct_addresses.insert(address) && distinct_addresses.len() == count;
         search.addresses.iter().position(is_last).map(|last| (position, last))
     });
     let Some((position, last)) = end else { return false };

@@ -30,9 +30,9 @@ pub(crate) mod outgoing;
 
 pub use blocks::{Block, Blocks, Step as BlockStep};
 pub use dtls::{DtlsListener, KeyFuture, PskLookup, PskOwner};
-pub use formats::{CBOR, JSON, LINKS, OCTETS, TEXT};
+pub use formats::{OCTETS, TEXT};
 pub use link::{Link, LinkError};
-pub use message::{Code, Kind, Malformed, Message};
+pub use message::{Code, FormatError, Kind, Message};
 pub use proof::UNPROVED_BYTES_MAX;
 pub use server::{Answer, Limits, MessageCounters, Request, Server, Service};
 pub use transfer::TransferLimits;

@@ -53,7 +53,7 @@ impl Overview {
 
         let is_found = |member: &&Member| has(&member.node) || has(&member.address) || has(&member.zone);
         let mut found_nodes: Vec<&Member> = members.iter().filter(is_found).collect();
-        found_nodes.sort_by_key(|member| (node_need(member), &member.zone));
+        found_nodes.sort_by_key(|member| (node_urgency(member), &member.zone));
         let nodes_page = Page::of(&found_nodes, selection.nodes_page);
 
         let numbers: HashSet<&str> = found_nodes.iter().map(|member| member.node.as_str()).collect();
@@ -61,7 +61,7 @@ impl Overview {
             has(&group.name) || group.replicas.iter().any(|replica| numbers.contains(replica.node.as_str()))
         };
         let mut found_groups: Vec<&Group> = groups.iter().filter(is_found).collect();
-        found_groups.sort_by_cached_key(|group| group_need(group));
+        found_groups.sort_by_cached_key(|group| group_urgency(group));
         let groups_page = Page::of(&found_groups, selection.groups_page);
 
         let replicas = groups_page.rows.iter().flat_map(|group| &group.replicas);
@@ -90,7 +90,7 @@ impl Overview {
             "groups": groups.len(),
             "asleep": with(&["asleep"]),
             "moving": with(&["moving", "splitting"]),
-            "troubled": groups.iter().filter(|group| group_need(group) != Need::None).count(),
+            "troubled": groups.iter().filter(|group| group_urgency(group) != Urgency::None).count(),
             "disk_bytes": members.iter().filter_map(|member| member.disk_bytes).sum::<u64>(),
             "entries_per_second": self.rates.values().fold(0.0, |sum, rate| sum + rate),
         })
@@ -109,39 +109,39 @@ impl Overview {
 
 /// Reason to look at a node or a group, the most urgent first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Need {
+enum Urgency {
     Down,
     Impaired,
     Changing,
     None,
 }
 
-fn node_need(member: &Member) -> Need {
+fn node_urgency(member: &Member) -> Urgency {
     if !member.answers {
-        Need::Down
+        Urgency::Down
     } else if member.not_ready.is_some() {
-        Need::Impaired
+        Urgency::Impaired
     } else if member.state == "member" {
-        Need::None
+        Urgency::None
     } else {
-        Need::Changing
+        Urgency::Changing
     }
 }
 
-fn group_need(group: &Group) -> Need {
+fn group_urgency(group: &Group) -> Urgency {
     let is_learner = |role: &Option<String>| role.as_deref() == Some("Learner");
     // A learner begins far behind.
     let mut voters = group.replicas.iter().filter(|replica| !is_learner(&replica.role));
     if group.state == "leaderless" {
-        Need::Down
+        Urgency::Down
     } else if voters.any(|replica| replica.role.is_none() || replica.lag.is_some_and(|lag| lag > BEHIND)) {
-        Need::Impaired
+        Urgency::Impaired
     } else if !matches!(group.state, "awake" | "asleep")
         || group.replicas.iter().any(|replica| is_learner(&replica.role))
     {
-        Need::Changing
+        Urgency::Changing
     } else {
-        Need::None
+        Urgency::None
     }
 }
 

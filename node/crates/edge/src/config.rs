@@ -356,6 +356,7 @@ pub(crate) struct ValidatedConfig {
     pub(crate) people: Option<banyan_console::People>,
     /// Parameters of managed devices.
     pub(crate) device_mapping: Arc<Mapping>,
+    pub(crate) lwm2m_resources: Arc<banyan_management::lwm2m::Resources>,
 }
 
 impl Config {
@@ -511,7 +512,17 @@ impl Config {
             return wrong("console.people", "admin must be set, too");
         }
         let device_mapping = self.devices.read_mapping()?;
-        Ok(ValidatedConfig { server_tls, contact_tls, client, mid, certificates, people, device_mapping })
+        let lwm2m_resources = self.coap.read_resources()?;
+        Ok(ValidatedConfig {
+            server_tls,
+            contact_tls,
+            client,
+            mid,
+            certificates,
+            people,
+            device_mapping,
+            lwm2m_resources,
+        })
     }
 
     fn check_limits(&self) -> Result<(), ConfigError> {

@@ -97,7 +97,7 @@ impl Edge {
             Box::new(Mid::bind(&config, mem::take(&mut validated.mid))?),
             Box::new(DeviceListeners::bind(&config, Arc::clone(&validated.device_mapping)).await?),
             Box::new(Mqtt::bind(&config)?),
-            Box::new(Coap::bind(&config)?),
+            Box::new(Coap::bind(&config, Arc::clone(&validated.lwm2m_resources))?),
         ];
         let operator = Operator::bind(&config, validated.people.take(), stopped.clone())?;
         let ports = inbound.iter().flat_map(|listeners| listeners.ports()).chain(operator.ports());

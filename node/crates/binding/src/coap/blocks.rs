@@ -8,11 +8,11 @@ use crate::{Budget, Share};
 use bytes::BytesMut;
 use lru::LruCache;
 use parking_lot::Mutex;
-use std::time::Duration;
+use std::{num::NonZeroUsize, time::Duration};
 use tokio::time::Instant;
 
 /// Limit of uploads, and of answers, that are kept; a further one takes the place of the one that has waited longest.
-const TRANSFERS_MAX: usize = 10_000;
+const TRANSFERS_MAX: NonZeroUsize = NonZeroUsize::new(10_000).expect("more than 0");
 /// Time for which a transfer waits for its next block: all repetitions of a message take 93 s.
 const KEPT_FOR: Duration = Duration::from_secs(100);
 
@@ -66,7 +66,7 @@ impl Block {
     }
 }
 
-/// What becomes of a message with a request.
+/// The next step for a message with a request.
 #[derive(PartialEq, Eq, Debug)]
 pub enum Step {
     /// The request is complete, and is carried out.
@@ -94,8 +94,8 @@ struct Transfer<T> {
 impl Blocks {
     /// Creates the tables. What they hold counts towards the budget.
     pub fn new(budget: Budget, body_bytes_max: usize) -> Blocks {
-        let uploads = Mutex::new(LruCache::unbounded());
-        Blocks { uploads, answers: Mutex::new(LruCache::unbounded()), budget, body_bytes_max }
+        let uploads = Mutex::new(LruCache::sparse(TRANSFERS_MAX));
+        Blocks { uploads, answers: Mutex::new(LruCache::sparse(TRANSFERS_MAX)), budget, body_bytes_max }
     }
 
     /// Takes a message. `size`: the largest block that the peer shall get.
@@ -190,11 +190,7 @@ fn wanted_block(request: &Message, size: usize) -> Option<Block> {
 }
 
 fn keep<T>(transfers: &Transfers<T>, key: u64, content: T, share: Share) {
-    let mut transfers = transfers.lock();
-    transfers.put(key, Transfer { content, share, last_used: Instant::now() });
-    if transfers.len() > TRANSFERS_MAX {
-        transfers.pop_lru();
-    }
+    transfers.lock().put(key, Transfer { content, share, last_used: Instant::now() });
 }
 
 fn sweep<T>(transfers: &Transfers<T>) {

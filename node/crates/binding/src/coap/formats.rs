@@ -2,26 +2,20 @@
 
 /// `text/plain`.
 pub const TEXT: u32 = 0;
-/// `application/link-format`.
-pub const LINKS: u32 = 40;
 /// `application/octet-stream`.
 pub const OCTETS: u32 = 42;
-/// `application/json`.
-pub const JSON: u32 = 50;
-/// `application/cbor`.
-pub const CBOR: u32 = 60;
 
 const FORMATS: [(u32, &str); 18] = [
     (TEXT, "text/plain"),
     (21, "image/gif"),
     (22, "image/jpeg"),
     (23, "image/png"),
-    (LINKS, "application/link-format"),
+    (40, "application/link-format"),
     (41, "application/xml"),
     (OCTETS, "application/octet-stream"),
     (47, "application/exi"),
-    (JSON, "application/json"),
-    (CBOR, "application/cbor"),
+    (50, "application/json"),
+    (60, "application/cbor"),
     (110, "application/senml+json"),
     (112, "application/senml+cbor"),
     (10_001, "application/vnd.onem2m-res+json"),
@@ -35,8 +29,8 @@ const FORMATS: [(u32, &str); 18] = [
 const OTHER: &str = "application/coap-payload;cf=";
 
 pub(super) fn media_type(format: u32) -> String {
-    let known = FORMATS.iter().find(|(number, _)| *number == format);
-    known.map_or_else(|| format!("{OTHER}{format}"), |(_, media_type)| (*media_type).to_owned())
+    let row = FORMATS.iter().find(|(number, _)| *number == format);
+    row.map_or_else(|| format!("{OTHER}{format}"), |(_, media_type)| (*media_type).to_owned())
 }
 
 /// Returns the format of a media type; `None` if it has none.

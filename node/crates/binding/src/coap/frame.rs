@@ -1,6 +1,6 @@
 //! The form of a message in a stream of TCP (RFC 8323 3.2).
 
-use super::{Code, Malformed, Message};
+use super::{Code, FormatError, Message};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 /// For each nibble above 12: the number of octets that extend the length, and what is added to them.
@@ -11,8 +11,8 @@ impl Message {
     ///
     /// # Errors
     /// It is malformed, or longer than `bytes_max`. The stream cannot go on.
-    pub fn from_stream(stream: &mut BytesMut, bytes_max: usize) -> Result<Option<Message>, Malformed> {
-        const MALFORMED: Malformed = Malformed { confirmable_id: None };
+    pub fn from_stream(stream: &mut BytesMut, bytes_max: usize) -> Result<Option<Message>, FormatError> {
+        const MALFORMED: FormatError = FormatError { confirmable_id: None };
         let Some(&first) = stream.first() else { return Ok(None) };
         let nibble = first >> 4;
         let (extension, base) =

@@ -105,7 +105,7 @@ pub struct Message {
 /// Octets that are no message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("not a message of CoAP")]
-pub struct Malformed {
+pub struct FormatError {
     /// The id of a confirmable message whose header is sound; it is rejected by a Reset.
     pub confirmable_id: Option<u16>,
 }
@@ -171,10 +171,10 @@ impl Message {
     /// Reads a datagram.
     ///
     /// # Errors
-    /// [`Malformed`].
-    pub fn from_datagram(mut datagram: Bytes) -> Result<Message, Malformed> {
+    /// [`FormatError`].
+    pub fn from_datagram(mut datagram: Bytes) -> Result<Message, FormatError> {
         if datagram.len() < 4 || datagram[0] >> 6 != VERSION {
-            return Err(Malformed { confirmable_id: None });
+            return Err(FormatError { confirmable_id: None });
         }
         let first = datagram.get_u8();
         let kinds = [Kind::Confirmable, Kind::NonConfirmable, Kind::Acknowledgement, Kind::Reset];
@@ -183,8 +183,8 @@ impl Message {
         let id = datagram.get_u16();
         let is_sound = code != Code::EMPTY || datagram.is_empty();
         let message = Message::after_header(code, usize::from(first & 15), datagram).filter(|_| is_sound);
-        let malformed = Malformed { confirmable_id: (kind == Kind::Confirmable).then_some(id) };
-        message.map(|message| Message { kind, id, ..message }).ok_or(malformed)
+        let error = FormatError { confirmable_id: (kind == Kind::Confirmable).then_some(id) };
+        message.map(|message| Message { kind, id, ..message }).ok_or(error)
     }
 
     /// Returns it as a datagram.
@@ -272,7 +272,7 @@ mod tests {
     use crate::coap::option;
     use proptest::prelude::*;
 
-    fn read(hex: &str) -> Result<Message, Malformed> {
+    fn read(hex: &str) -> Result<Message, FormatError> {
         Message::from_datagram(
             data_encoding::HEXLOWER.decode(hex.replace(' ', "").as_bytes()).unwrap().into(),
         )
@@ -304,7 +304,7 @@ mod tests {
             ("40000007 b16d", Some(7)),
             ("50010007 ff", None),
         ] {
-            assert_eq!(read(hex), Err(Malformed { confirmable_id }), "{hex}");
+            assert_eq!(read(hex), Err(FormatError { confirmable_id }), "{hex}");
         }
     }
 

@@ -4,14 +4,14 @@ use aws_lc_rs::hmac;
 use banyan_program::clock;
 use lru::LruCache;
 use parking_lot::Mutex;
-use std::{net::SocketAddr, time::Duration};
+use std::{net::SocketAddr, num::NonZeroUsize, time::Duration};
 use subtle::ConstantTimeEq;
 use tokio::time::Instant;
 
 /// The most that a source gets for one message before it has proved its address (RFC 9175 2.4).
 pub const UNPROVED_BYTES_MAX: usize = 136;
 const PROVED_FOR: Duration = Duration::from_secs(600);
-const ADDRESSES_MAX: usize = 100_000;
+const ADDRESSES_MAX: NonZeroUsize = NonZeroUsize::new(100_000).expect("more than 0");
 /// A challenge is good in its own period and the next one.
 const PERIOD_SECONDS: u64 = 60;
 
@@ -48,15 +48,11 @@ pub(super) struct Proofs(Mutex<LruCache<SocketAddr, Instant>>);
 
 impl Proofs {
     pub(super) fn new() -> Proofs {
-        Proofs(Mutex::new(LruCache::unbounded()))
+        Proofs(Mutex::new(LruCache::sparse(ADDRESSES_MAX)))
     }
 
     pub(super) fn add(&self, address: SocketAddr) {
-        let mut proofs = self.0.lock();
-        proofs.put(address, Instant::now());
-        if proofs.len() > ADDRESSES_MAX {
-            proofs.pop_lru();
-        }
+        self.0.lock().put(address, Instant::now());
     }
 
     pub(super) fn has(&self, address: SocketAddr) -> bool {

@@ -151,11 +151,9 @@ impl Server {
     pub(super) fn receive_datagram(self: &Arc<Self>, link: Link, datagram: Bytes) {
         let message = match Message::from_datagram(datagram.clone()) {
             Ok(message) => message,
-            Err(malformed) => {
+            Err(error) => {
                 self.counters.malformed.inc();
-                return malformed
-                    .confirmable_id
-                    .map_or((), |id| reply(&link, &Message::empty(Kind::Reset, id)));
+                return error.confirmable_id.map_or((), |id| reply(&link, &Message::empty(Kind::Reset, id)));
             }
         };
         let is_confirmable = message.kind == Kind::Confirmable;

@@ -1,17 +1,18 @@
 //! `[coap]`: listeners for CoAP and LwM2M.
 
-use super::{Config, ConfigError};
+use super::{Config, ConfigError, devices::read_table};
 use banyan_binding::coap::PskOwner;
 use banyan_management::lwm2m::Resources;
-use banyan_program::{error_chain::with_causes, settings_sample};
+use banyan_program::settings_sample;
 use data_encoding::HEXLOWER_PERMISSIVE;
 use documented::DocumentedFields;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::HashMap,
-    fmt, fs,
+    fmt,
     net::{IpAddr, SocketAddr},
     path::PathBuf,
+    sync::Arc,
 };
 
 /// Limits for a pre-shared key and its identity (RFC 4279 5.3).
@@ -139,12 +140,9 @@ impl Coap {
         self.listen.or(self.listen_tcp).or(self.listen_dtls).is_some()
     }
 
-    pub(crate) fn read_resources(&self) -> Result<Resources, ConfigError> {
-        let Some(file) = &self.resources else { return Ok(Resources::default()) };
-        let wrong = |why: String| ConfigError::Parse { file: file.clone(), why: format!(" {why}") };
-        let octets = fs::read(file).map_err(|error| wrong(error.to_string()))?;
-        let text = String::from_utf8(octets).map_err(|_| wrong("not UTF-8".to_owned()))?;
-        Resources::default().with(&text).map_err(|error| wrong(with_causes(&error)))
+    pub(super) fn read_resources(&self) -> Result<Arc<Resources>, ConfigError> {
+        let Some(file) = &self.resources else { return Ok(Arc::default()) };
+        read_table(file, |text| Resources::default().with(text)).map(Arc::new)
     }
 
     pub(super) fn check(&self, config: &Config) -> Result<(), ConfigError> {
@@ -167,7 +165,6 @@ impl Coap {
         if self.sessions_max == 0 {
             return wrong("coap.sessions_max", "must be more than 0");
         }
-        config.pre_shared_keys()?;
-        self.read_resources().map(drop)
+        config.pre_shared_keys().map(drop)
     }
 }

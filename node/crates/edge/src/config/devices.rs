@@ -111,6 +111,20 @@ impl DeviceLogins {
     }
 }
 
+/// Reads a table of the operator.
+pub(super) fn read_table<T, E: std::error::Error + 'static>(
+    file: &Path,
+    parse: impl FnOnce(&str) -> Result<T, E>,
+) -> Result<T, ConfigError> {
+    let octets = fs::read(file).map_err(|error| wrong_table(file, &error.to_string()))?;
+    let text = String::from_utf8(octets).map_err(|_| wrong_table(file, "not UTF-8"))?;
+    parse(&text).map_err(|error| wrong_table(file, &with_causes(&error)))
+}
+
+fn wrong_table(file: &Path, why: &str) -> ConfigError {
+    ConfigError::Parse { file: file.to_owned(), why: format!(" {why}") }
+}
+
 impl Devices {
     pub(crate) fn listens(&self) -> bool {
         self.listen.or(self.listen_tls).is_some()
@@ -119,10 +133,8 @@ impl Devices {
     /// Returns the table of parameters, with the operator's.
     pub(super) fn read_mapping(&self) -> Result<Arc<Mapping>, ConfigError> {
         let Some(file) = &self.mapping else { return Ok(Arc::default()) };
-        let wrong = |why: String| ConfigError::Parse { file: file.clone(), why: format!(" {why}") };
-        let octets = fs::read(file).map_err(|error| wrong(error.to_string()))?;
-        let text = String::from_utf8(octets).map_err(|_| wrong("not UTF-8".to_owned()))?;
-        let mapping = Mapping::default().with(&text).map_err(|error| wrong(with_causes(&error)))?;
+        let wrong = |why: String| wrong_table(file, &why);
+        let mapping = read_table(file, |text| Mapping::default().with(text))?;
         for Row { kind, attribute, .. } in mapping.rows().iter().filter(|row| row.kind != COMMAND) {
             let is_managed = |resource_type: &ResourceType| {
                 matches!(resource_type.def().category, Category::MgmtObject | Category::MgmtParameters)

@@ -75,13 +75,13 @@ struct Jobs {
 }
 
 impl Coap {
-    pub(crate) fn bind(config: &Config) -> Result<Coap, StartError> {
+    pub(crate) fn bind(config: &Config, resources: Arc<Resources>) -> Result<Coap, StartError> {
         let settings = &config.coap;
         Ok(Coap {
             udp: DatagramPort::bind("coap.listen", settings.listen)?,
             dtls: DatagramPort::bind("coap.listen_dtls", settings.listen_dtls)?,
             tcp: Port::bind("coap.listen_tcp", settings.listen_tcp)?,
-            resources: Arc::new(settings.read_resources()?),
+            resources,
             door: Arc::default(),
             server: None,
             revocations: None,

@@ -18,7 +18,7 @@ const FAILURES: [&str; 8] = [
 /// The schemes of Protocol Support, by their numbers.
 const SCHEMES: [&str; 4] = ["coap", "coaps", "http", "https"];
 
-/// What an update needs next.
+/// The stage of an update.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Progress {
     /// The device is at work, or has not said yet.

@@ -6,7 +6,7 @@ use super::ResourcePath;
 const OBJECTS_MAX: usize = 2_000;
 const LIFETIME_DEFAULT: u32 = 86_400;
 
-/// What a device has said of itself.
+/// The name, version, lifetime and objects of a device.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Registration {
     /// The name that it gives itself.

@@ -86,8 +86,8 @@ impl Resources {
             let wrong = |cell: &str, why| TableError::Cell(line, cell.to_owned(), why);
             let key = key(&resource)
                 .ok_or_else(|| wrong(&resource, "is no object and resource, such as 3303/5700"))?;
-            let known = KINDS.iter().find(|(name, _)| name.eq_ignore_ascii_case(&kind));
-            let (_, kind) = known.ok_or_else(|| {
+            let row = KINDS.iter().find(|(name, _)| name.eq_ignore_ascii_case(&kind));
+            let (_, kind) = row.ok_or_else(|| {
                 wrong(&kind, "is none of integer, time, float, boolean, string, opaque, link")
             })?;
             let is_name = container.len() <= 64

@@ -8,12 +8,12 @@ use serde_json::Value as Json;
 /// The labels of CBOR, from -6 on.
 const LABELS: [&str; 15] =
     ["bs", "bv", "bu", "bt", "bn", "bver", "n", "u", "v", "vs", "vb", "s", "t", "ut", "vd"];
+const NO_JSON: PayloadError = PayloadError::Malformed("SenML in JSON");
 const NO_CBOR: PayloadError = PayloadError::Malformed("SenML in CBOR");
 
 type Record = Vec<(String, Value)>;
 
 pub(super) fn read_json(path: &ResourcePath, payload: &[u8]) -> Result<Vec<Entry>, PayloadError> {
-    let malformed = || PayloadError::Malformed("SenML in JSON");
     let record = |json: &Json, is_old: bool| {
         let field = |(label, value): (&String, &Json)| {
             let label = match label.as_str() {
@@ -35,16 +35,16 @@ pub(super) fn read_json(path: &ResourcePath, payload: &[u8]) -> Result<Vec<Entry
             };
             Some((label.to_owned(), value))
         };
-        json.as_object().map(|fields| fields.iter().filter_map(field).collect()).ok_or_else(malformed)
+        json.as_object().map(|fields| fields.iter().filter_map(field).collect()).ok_or(NO_JSON)
     };
-    let json: Json = serde_json::from_slice(payload).map_err(|_| malformed())?;
+    let json: Json = serde_json::from_slice(payload).map_err(|_| NO_JSON)?;
     let records: Result<Vec<Record>, _> = match (&json, &json["e"]) {
         (Json::Array(records), _) => records.iter().map(|one| record(one, false)).collect(),
         // The base values stand beside the list.
         (_, Json::Array(records)) => {
             [&json].into_iter().chain(records).map(|one| record(one, true)).collect()
         }
-        _ => Err(malformed()),
+        _ => Err(NO_JSON),
     };
     resolve(path, records?)
 }

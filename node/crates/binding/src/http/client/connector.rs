@@ -129,9 +129,9 @@ impl Connector {
         default_port: u16,
     ) -> Result<Vec<SocketAddr>, ConnectError> {
         let host = host(uri);
-        let resolved = lookup_host((host, uri.port_u16().unwrap_or(default_port))).await;
-        let resolved = resolved.map_err(|source| ConnectError::Resolve { host: host.to_owned(), source })?;
-        let addresses: Vec<_> = resolved.filter(|address| self.reach.covers(address.ip())).collect();
+        let lookup = lookup_host((host, uri.port_u16().unwrap_or(default_port))).await;
+        let candidates = lookup.map_err(|source| ConnectError::Resolve { host: host.to_owned(), source })?;
+        let addresses: Vec<_> = candidates.filter(|address| self.reach.covers(address.ip())).collect();
         if addresses.is_empty() {
             Err(ConnectError::OutOfReach { host: host.to_owned() })
         } else {

@@ -48,20 +48,20 @@ impl Keys {
             .as_ref()
             .map(|map| map.scl.clone())
             .ok_or("the cluster is not found yet")?;
-        let resolved =
+        let record =
             self.client.resolve_key(identity, &peer.to_string(), Instant::now() + ANSWER_WITHIN).await;
-        let Some(resolved) = resolved.map_err(|error| error.to_string())? else { return Ok(None) };
-        let secret = resolved.secret.as_slice();
-        let key = match resolved.key {
+        let Some(record) = record.map_err(|error| error.to_string())? else { return Ok(None) };
+        let secret = record.secret.as_slice();
+        let key = match record.key {
             KeyRef::Kmr { .. } => device_key(secret),
             KeyRef::Kmc { .. } => secret.to_vec().into(),
             KeyRef::Certificate(_) => return Ok(None),
         };
-        Ok(resolved.scl.map(|id| PskOwner {
+        Ok(record.scl.map(|id| PskOwner {
             identity: identity.to_vec(),
             key,
             entity: scl.address(&Path::scl_base().child("scls").child(id)),
-            origin: Some((resolved.key, resolved.node, resolved.expires)),
+            origin: Some((record.key, record.node, record.expires)),
         }))
     }
 }

@@ -29,12 +29,12 @@ use bytes::Bytes;
 use contact::{Contact, Transport};
 use lru::LruCache;
 use parking_lot::Mutex;
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{net::SocketAddr, num::NonZeroUsize, sync::Arc, time::Duration};
 use tokio::time::timeout;
 use tracing::debug;
 
 /// Limit of observers that this edge has; beyond it the one that was notified least lately is left to any edge.
-const OBSERVERS_MAX: usize = 200_000;
+const OBSERVERS_MAX: NonZeroUsize = NonZeroUsize::new(200_000).expect("more than 0");
 /// Max-Age of notifications: a device that has heard nothing for so long observes again.
 const FRESH_SECONDS: u32 = 300;
 /// An attribute is at most so many segments below its resource.
@@ -60,7 +60,7 @@ struct Observer {
 
 impl Observers {
     pub(super) fn new(tree: Arc<Tree>, edge: &EdgeContext, cluster: &ClusterContext) -> Observers {
-        let observers = Mutex::new(LruCache::unbounded());
+        let observers = Mutex::new(LruCache::sparse(OBSERVERS_MAX));
         Observers {
             tree,
             contacts: cluster.contacts.clone(),
@@ -109,7 +109,7 @@ impl Observers {
         let Some(link) = link else { return answer };
         let observer =
             Observer { link, token: request.token, entity: entity.clone(), state: state_of(response) };
-        self.keep(contact.to_string(), observer);
+        self.observers.lock().put(contact.to_string(), observer);
         let subscription = subscription(&contact, &newest);
         let create = |collection| {
             self.ask(Method::Create, collection, &entity, Body::Representation(subscription.clone()))
@@ -133,8 +133,8 @@ impl Observers {
         link_to: impl Fn(SocketAddr) -> Option<Link>,
         limit: Duration,
     ) -> Delivery {
-        let gone = || Delivery::answered(job.job, http::StatusCode::GONE);
-        let Some(contact) = Contact::parse(&job.contact) else { return gone() };
+        let end_of_subscription = || Delivery::answered(job.job, http::StatusCode::GONE);
+        let Some(contact) = Contact::parse(&job.contact) else { return end_of_subscription() };
         let entity = self.tree.scl.entity(&job.creator);
         let own = self.observers.lock().get(&job.contact).cloned();
         let own = own.filter(|observer| observer.entity == entity && !observer.link.is_closed());
@@ -157,13 +157,13 @@ impl Observers {
             return Delivery::elsewhere(job.job);
         }
         if !is_own && (is_last || contact.transport == Transport::Tcp) {
-            return gone();
+            return end_of_subscription();
         }
         match timeout(limit, sending).await.unwrap_or(Err(LinkError::Silent)) {
             Ok(delivery) => delivery,
             Err(LinkError::Rejected) => {
                 self.observers.lock().pop(&job.contact);
-                gone()
+                end_of_subscription()
             }
             Err(error) => Delivery::failed(job.job, error.to_string(), "unanswered"),
         }
@@ -213,25 +213,14 @@ impl Observers {
                 return Ok(Delivery::answered(job.job, http::StatusCode::GONE));
             }
             observer.state = state;
-            let mut observers = self.observers.lock();
             // It may have observed again meanwhile, with another token.
+            let mut observers = self.observers.lock();
             match observers.peek_mut(&job.contact) {
-                Some(known) => known.state = observer.state.clone(),
-                None => {
-                    drop(observers);
-                    self.keep(job.contact.clone(), observer.clone());
-                }
+                Some(entry) => entry.state = observer.state.clone(),
+                None => drop(observers.put(job.contact.clone(), observer.clone())),
             }
         }
         Ok(Delivery::answered(job.job, http::StatusCode::OK))
-    }
-
-    fn keep(&self, contact: String, observer: Observer) {
-        let mut observers = self.observers.lock();
-        observers.put(contact, observer);
-        if observers.len() > OBSERVERS_MAX {
-            observers.pop_lru();
-        }
     }
 
     /// Sends a request to the subscriptions of the resource that a target is, or is a part of.

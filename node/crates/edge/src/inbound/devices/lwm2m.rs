@@ -28,13 +28,14 @@ use banyan_model::{Entity, Path, Scl, Uri};
 use lru::LruCache;
 use parking_lot::Mutex;
 use session::{Needs, Session};
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{net::SocketAddr, num::NonZeroUsize, sync::Arc, time::Duration};
 use tokio::{sync::Semaphore, time::Instant};
 use tokio_util::sync::CancellationToken;
 use values::Observation;
 
 /// Limit of devices whose way is known here; a further one takes the place of the one that has been silent longest.
-const DEVICES_MAX: usize = 200_000;
+const DEVICES_MAX: NonZeroUsize = NonZeroUsize::new(200_000).expect("more than 0");
+const OBSERVATIONS_MAX: NonZeroUsize = NonZeroUsize::new(5 * DEVICES_MAX.get()).expect("more than 0");
 /// Limit of devices that get their tasks at once. Further ones wait, and new ones repeat their registration.
 const SESSIONS_MAX: usize = 2_000;
 /// Limit for what a device answers.
@@ -111,9 +112,9 @@ impl LwM2m {
             .map_or(authority, |(host, _)| host);
         let host = config.coap.public_host.as_deref().unwrap_or(public_host);
         let memory = Memory {
-            devices: LruCache::unbounded(),
-            addresses: LruCache::unbounded(),
-            observations: LruCache::unbounded(),
+            devices: LruCache::sparse(DEVICES_MAX),
+            addresses: LruCache::sparse(DEVICES_MAX),
+            observations: LruCache::sparse(OBSERVATIONS_MAX),
         };
         Arc::new(LwM2m {
             client: client.clone(),
@@ -200,7 +201,6 @@ impl LwM2m {
         let mut memory = self.memory.lock();
         if link.owner().is_none() {
             memory.addresses.put(link.address(), path.clone());
-            trim(&mut memory.addresses, DEVICES_MAX);
         }
         let new = || {
             let contact = Contact {
@@ -215,7 +215,6 @@ impl LwM2m {
             Arc::new(Device { path: path.clone(), contact: Mutex::new(contact) })
         };
         let device = Arc::clone(memory.devices.get_or_insert(path.clone(), new));
-        trim(&mut memory.devices, DEVICES_MAX);
         drop(memory);
         let mut contact = device.contact.lock();
         // A new session, like a new edge, does not have the observations of the old one.
@@ -262,11 +261,5 @@ impl Device {
         let mut contact = self.contact.lock();
         contact.is_in_session = std::mem::take(&mut contact.has_tasks);
         contact.is_in_session.then(|| std::mem::take(&mut contact.needs))
-    }
-}
-
-fn trim<K: std::hash::Hash + Eq, V>(table: &mut LruCache<K, V>, length_max: usize) {
-    if table.len() > length_max {
-        table.pop_lru();
     }
 }

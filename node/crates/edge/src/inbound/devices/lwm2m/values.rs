@@ -1,10 +1,9 @@
 //! The values that devices report, by notifications or by Send: they become readings in containers of the device's scl.
 
 use super::{
-    DEVICES_MAX, LwM2m,
+    LwM2m,
     commands::update,
     session::{Session, SessionError},
-    trim,
 };
 use crate::inbound::devices::stored::check_status;
 use banyan_binding::coap::{self, Answer, Code, Link, Message, option};
@@ -19,7 +18,6 @@ use tracing::warn;
 const OBSERVED_MAX: usize = 64;
 /// Limit of containers that one message fills.
 const CONTAINERS_MAX: usize = 64;
-const OBSERVATIONS_MAX: usize = 5 * DEVICES_MAX;
 /// The value of a sensor, and its unit.
 const SENSOR_VALUE: u16 = 5_700;
 const SENSOR_UNIT: u16 = 5_701;
@@ -68,11 +66,7 @@ impl Session<'_> {
         let observation = Observation { device: self.device.path.clone(), path: path.clone(), unit };
         // Before the request, because a notification may overtake its answer.
         self.device.contact.lock().tokens.push(token);
-        {
-            let observations = &mut self.server.memory.lock().observations;
-            observations.put(token, observation.clone());
-            trim(observations, OBSERVATIONS_MAX);
-        }
+        self.server.memory.lock().observations.put(token, observation.clone());
         let mut request = Message::new(Code::GET);
         request.token = token.to_vec().into();
         request.set_number(option::OBSERVE, 0);
@@ -96,7 +90,7 @@ impl LwM2m {
         link: &Link,
         entity: Option<Entity>,
     ) -> bool {
-        let known = || {
+        let look_up = || {
             let mut memory = self.memory.lock();
             let observation =
                 memory.observations.get(&<[u8; 8]>::try_from(&notification.token[..]).ok()?)?.clone();
@@ -105,7 +99,7 @@ impl LwM2m {
             let sender = self.device_of(device.path.name()?, entity).ok()?;
             (sender == device.path).then_some((observation, device))
         };
-        let Some((observation, device)) = known() else { return false };
+        let Some((observation, device)) = look_up() else { return false };
         let is_update = observation.path == update(&[3]);
         let (has_tasks, root) = {
             let mut contact = device.contact.lock();
