@@ -413,7 +413,7 @@ impl Desk {
         let start = Instant::now();
         let RoutedRequest { request, shard, responsible, deadline, answer, .. } = routed;
         let collection = request.target.root_collection();
-        let discovers = request.target == admit::discovery();
+        let discovers = admit::is_discovery(&request.target);
         if collection.is_none() && !discovers {
             match shard.try_retrieve(&request) {
                 Ok(Some(response)) => {

@@ -20,6 +20,8 @@ use prost::Message;
 
 /// Usual number of attributes.
 const ATTRIBUTES: usize = 8;
+/// Room for texts in a list that has any: the path of an instance has six.
+const TEXTS: usize = 8;
 
 pub(super) fn command(bytes: &Bytes) -> Option<Command> {
     let mut from = Decoder::new(bytes);
@@ -238,6 +240,9 @@ impl<'a> Decoder<'a> {
     fn texts(&mut self, field: u32) -> Option<Vec<String>> {
         let mut texts = Vec::new();
         while let Some(text) = self.text(field)? {
+            if texts.is_empty() {
+                texts.reserve(TEXTS);
+            }
             texts.push(text.to_owned());
         }
         Some(texts)

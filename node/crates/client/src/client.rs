@@ -94,12 +94,13 @@ impl Client {
     ///
     /// # Errors
     /// [`RequestError`]; its `response()` is the answer for the issuer.
-    pub async fn submit(
+    pub fn submit(
         &self,
         request: RequestPrimitive,
         deadline: Instant,
-    ) -> Result<ResponsePrimitive, RequestError> {
-        self.submit_as(RequestId::default(), request, deadline).await
+    ) -> impl Future<Output = Result<ResponsePrimitive, RequestError>> {
+        // Each `async fn` on the way would hold, and move, another copy of the request.
+        self.submit_as(RequestId::default(), request, deadline)
     }
 
     /// Like [`Client::submit`], with a request id of the caller: everything sent under the same id counts as the same
@@ -202,15 +203,15 @@ impl Client {
         request::ask(shared, target, question, hold + request::PATIENCE).await
     }
 
-    async fn ask(
+    fn ask(
         &self,
         target: QuestionTarget,
         what: submission::What,
         bytes: usize,
         id_source: RequestIdSource,
         deadline: Instant,
-    ) -> Result<answer::What, RequestError> {
-        self.ask_patiently(target, what, bytes, id_source, deadline, request::PATIENCE).await
+    ) -> impl Future<Output = Result<answer::What, RequestError>> {
+        self.ask_patiently(target, what, bytes, id_source, deadline, request::PATIENCE)
     }
 
     async fn ask_patiently(

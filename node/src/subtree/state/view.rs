@@ -262,6 +262,22 @@ impl<'a> View<'a> {
         Ok(record)
     }
 
+    /// Like [`View::get_at`], without a copy of a cached record.
+    fn inspect_at<T>(
+        &self,
+        key: &Key,
+        physical: Vec<u8>,
+        read: impl FnOnce(Option<&Record>) -> T,
+    ) -> Result<T, ViewError> {
+        if key.is_node()
+            && self.is_of_shard(key.space)
+            && let Some(record) = self.read_cache.get(&physical)
+        {
+            return Ok(read(record.as_deref()));
+        }
+        Ok(read(self.get_at(key, physical)?.as_ref()))
+    }
+
     /// Returns an instance that a change needs: probably the oldest of its container.
     fn oldest_at(&self, key: &Key, physical: Vec<u8>) -> Result<Option<Record>, ViewError> {
         if !self.is_of_shard(key.space) || self.base.is_in_memory(&physical) {
@@ -305,6 +321,10 @@ impl TreeView for View<'_> {
 
     fn get(&self, key: &Key) -> Result<Option<Record>, ViewError> {
         self.get_at(key, physical(self.shard, key.space, &key.bytes))
+    }
+
+    fn inspect<T>(&self, key: &Key, read: impl FnOnce(Option<&Record>) -> T) -> Result<T, ViewError> {
+        self.inspect_at(key, physical(self.shard, key.space, &key.bytes), read)
     }
 
     fn has(&self, key: &Key) -> Result<bool, ViewError> {
@@ -422,6 +442,14 @@ impl TreeView for StagedView<'_> {
             Some(change) => Ok(change.record.clone()),
             None if key.is_instance() => self.below.oldest_at(key, physical),
             None => self.below.get_at(key, physical),
+        }
+    }
+
+    fn inspect<T>(&self, key: &Key, read: impl FnOnce(Option<&Record>) -> T) -> Result<T, ViewError> {
+        let physical = physical(self.below.shard, key.space, &key.bytes);
+        match self.changes.get(&physical) {
+            Some(change) => Ok(read(change.record.as_ref())),
+            None => self.below.inspect_at(key, physical, read),
         }
     }
 

@@ -74,12 +74,13 @@ pub(super) fn add<V: TreeView>(
     representation: &Representation,
     readings: Option<NewReadings>,
 ) -> Answer<V> {
-    let (Some(resource), Some(mut state)) =
-        (writer.tree().resource(container)?, writer.tree().instances(container)?)
+    let terms = writer
+        .tree()
+        .inspect(container, |resource| (Limits::of(&resource.representation), resource.subscriptions))?;
+    let (Some((limits, subscriptions)), Some(mut state)) = (terms, writer.tree().instances(container)?)
     else {
         return Ok(Err(Refusal::not_found()));
     };
-    let limits = Limits::of(&resource.representation);
     let Some(Value::Content(content)) = representation.get("content") else {
         return Ok(Err(Refusal::attribute("content", "missing")));
     };
@@ -128,8 +129,7 @@ pub(super) fn add<V: TreeView>(
     if !instance.extras.is_empty() || representation.get(extra::TYPE).is_some() {
         answer.body = Body::Representation(view::of_instance(writer.scl, container, &instance));
     }
-    let event_view =
-        (resource.subscriptions > 0).then(|| view::of_instance(writer.scl, container, &instance));
+    let event_view = (subscriptions > 0).then(|| view::of_instance(writer.scl, container, &instance));
     let notified_instance = (state.subscriptions > 0).then(|| instance.clone());
     writer.put_instance(container, instance);
     state.next = sequence + 1;

@@ -80,6 +80,14 @@ impl<V: TreeView> TreeView for WriteSet<'_, V> {
         }
     }
 
+    fn inspect<T>(&self, key: &Key, read: impl FnOnce(Option<&Record>) -> T) -> Result<T, V::Error> {
+        match self.changes.get(key) {
+            Some(PendingChange::Put { record, .. }) => Ok(read(Some(record))),
+            Some(PendingChange::Delete) => Ok(read(None)),
+            None => self.view.inspect(key, read),
+        }
+    }
+
     fn has(&self, key: &Key) -> Result<bool, V::Error> {
         match self.changes.get(key) {
             Some(change) => Ok(matches!(change, PendingChange::Put { .. })),

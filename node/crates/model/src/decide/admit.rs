@@ -300,23 +300,30 @@ pub fn stored_type<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Optio
 
 /// Returns the right that governs a stored resource or collection (docs/standard/procedures.md 4.1).
 pub fn governing<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<GoverningRight, V::Error> {
-    if *path == discovery() {
+    if is_discovery(path) {
         return Ok(GoverningRight::Everybody);
     }
-    let parent = path.parent();
-    let Some(resource) = tree.resource(path)? else {
+    match tree.inspect(path, |resource| governing_of(tree, path, resource))? {
+        Some(governing) => governing,
         // The container's right governs its contentInstances and everything below them.
-        return parent.map_or(Ok(nobody()), |container| governing(tree, &container));
-    };
-    match (resource.representation.resource_type, parent) {
+        None => path.parent().map_or(Ok(nobody()), |container| governing(tree, &container)),
+    }
+}
+
+fn governing_of<V: TreeView>(
+    tree: &Tree<'_, V>,
+    path: &Path,
+    resource: &Resource,
+) -> Result<GoverningRight, V::Error> {
+    match (resource.representation.resource_type, path.parent()) {
         (ResourceType::AccessRight, _) => {
-            Ok(GoverningRight::SelfPermissions(Box::new(resource.representation)))
+            Ok(GoverningRight::SelfPermissions(Box::new(resource.representation.clone())))
         }
         (ResourceType::Subscriptions, Some(watched)) => governing(tree, &watched),
         // execInstances have no accessRightID, like contentInstances.
         (ResourceType::ExecInstances, Some(command)) => governing(tree, &command),
         (ResourceType::Subscription, Some(collection)) => Ok(GoverningRight::Creator {
-            creator: Entity(resource.creator),
+            creator: Entity(resource.creator.clone()),
             otherwise: Box::new(governing(tree, &collection)?),
         }),
         _ => {
@@ -374,8 +381,8 @@ fn announcer<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Option<Enti
 
 /// Returns the owners, besides the SCL itself.
 fn owners<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Vec<Entity>, V::Error> {
-    let SubtreeRoot::Named { collection, .. } = path.subtree() else { return Ok(Vec::new()) };
-    let root = path.subtree().path();
+    let root = path.subtree_root();
+    let Some(collection) = root.segments().first() else { return Ok(Vec::new()) };
     let mut owners = Vec::new();
     if collection == "applications" || collection == "scls" {
         owners.push(Entity(tree.scl.address(&root)));
@@ -403,6 +410,11 @@ fn nobody() -> GoverningRight {
 /// Returns the path of `discovery`; nothing is stored there.
 pub fn discovery() -> Path {
     Path::scl_base().child("discovery")
+}
+
+/// Returns true for the path of `discovery`.
+pub fn is_discovery(path: &Path) -> bool {
+    path.segments() == ["discovery"]
 }
 
 /// Returns the flag that a method needs (docs/standard/procedures.md 4.3; 4.1 for a subscriptions collection).
@@ -496,13 +508,11 @@ impl Methods {
 
 /// Finds the longest stored prefix of a path; the rest must be an attribute of it or a part of an instance.
 fn locate<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Option<TargetMethods>, V::Error> {
-    if *path == discovery() {
+    if is_discovery(path) {
         return Ok(Some(whole(path.clone(), ResourceType::Discovery)));
     }
-    let segments = path.segments();
-    for length in (0..=segments.len()).rev() {
-        let (stored, rest) = segments.split_at(length);
-        let stored = Path::from_segments(stored.to_vec());
+    for stored in std::iter::successors(Some(path.clone()), Path::parent) {
+        let rest = &path.segments()[stored.segments().len()..];
         if let Some(state) = instances_at(tree, &stored)? {
             return in_instances(tree, stored, &state, rest);
         }

@@ -67,6 +67,20 @@ impl<'a, V: TreeView> Tree<'a, V> {
         }
     }
 
+    /// Returns what `read` makes of [`Tree::resource`], which is not copied for that.
+    pub(crate) fn inspect<T>(
+        &self,
+        path: &Path,
+        read: impl FnOnce(&Resource) -> T,
+    ) -> Result<Option<T>, V::Error> {
+        let key = Key::resource(path);
+        self.view.inspect(&key, |record| match record {
+            Some(Record::Resource(resource)) => Ok(Some(read(resource))),
+            Some(_) => Err(self.view.corrupt(&key.bytes)),
+            None => Ok(self.provisioned(path).as_ref().map(read)),
+        })?
+    }
+
     /// Returns the state of a container's contentInstances.
     pub fn instances(&self, container: &Path) -> Result<Option<InstancesState>, V::Error> {
         let key = Key::instances(container);

@@ -15,6 +15,14 @@ pub trait TreeView {
     /// Returns the record under a key.
     fn get(&self, key: &Key) -> Result<Option<Record>, Self::Error>;
 
+    /// Returns what `read` makes of the record under a key. A view that has the record in memory need not copy it.
+    fn inspect<T>(&self, key: &Key, read: impl FnOnce(Option<&Record>) -> T) -> Result<T, Self::Error>
+    where
+        Self: Sized,
+    {
+        Ok(read(self.get(key)?.as_ref()))
+    }
+
     /// Returns true if there is a record under a key.
     fn has(&self, key: &Key) -> Result<bool, Self::Error> {
         Ok(self.get(key)?.is_some())

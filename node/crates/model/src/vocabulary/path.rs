@@ -170,6 +170,11 @@ impl Path {
         }
     }
 
+    /// Returns the path of [`Path::subtree`] without copying a segment.
+    pub(crate) fn subtree_root(&self) -> Path {
+        Path { length: if self.root().is_some() { 2 } else { 0 }, shared: Arc::clone(&self.shared) }
+    }
+
     /// Returns the slot of the subtree that owns this path.
     pub fn slot(&self) -> Slot {
         slot_of(self.root())
