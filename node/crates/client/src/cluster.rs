@@ -148,23 +148,18 @@ struct Reports<'a> {
     nodes: HashMap<u64, &'a NodeStatus>,
     /// By group and node.
     replicas: HashMap<(u64, u64), &'a GroupStatus>,
-    /// The leader of each group, as reported in the newest term.
     leaders: HashMap<u64, (&'a GroupStatus, &'a NodeInfo)>,
 }
 
 impl<'a> Reports<'a> {
     fn of(answers: &'a [NodeStatus]) -> Reports<'a> {
         let mut reports =
-            Reports { nodes: HashMap::new(), replicas: HashMap::new(), leaders: HashMap::new() };
+            Reports { nodes: HashMap::new(), replicas: HashMap::new(), leaders: leaders(answers) };
         for status in answers {
             let Some(node) = &status.node else { continue };
             reports.nodes.insert(node.node, status);
             for group in &status.groups {
                 reports.replicas.insert((group.group, node.node), group);
-                let is_newest = |led: &(&GroupStatus, _)| led.0.term <= group.term;
-                if group.role == "Leader" && reports.leaders.get(&group.group).is_none_or(is_newest) {
-                    reports.leaders.insert(group.group, (group, node));
-                }
             }
         }
         reports
@@ -292,11 +287,23 @@ pub fn directory(answers: &[NodeStatus]) -> Option<DirectoryState> {
 
 /// Returns the node that reports to lead a group in the newest term, and its status of the group.
 pub fn leader(answers: &[NodeStatus], group: u64) -> Option<(&GroupStatus, &NodeInfo)> {
-    let leaders = answers.iter().filter_map(|member| {
-        let status = member.groups.iter().find(|one| one.group == group && one.role == "Leader")?;
-        Some((status, member.node.as_ref()?))
-    });
-    leaders.max_by_key(|(led, _)| led.term)
+    leaders(answers).remove(&group)
+}
+
+/// Returns the same for all groups, by their numbers.
+pub fn leaders<'a>(
+    answers: impl IntoIterator<Item = &'a NodeStatus>,
+) -> HashMap<u64, (&'a GroupStatus, &'a NodeInfo)> {
+    let mut leaders: HashMap<u64, (&GroupStatus, &NodeInfo)> = HashMap::new();
+    for status in answers {
+        let Some(node) = &status.node else { continue };
+        for group in status.groups.iter().filter(|group| group.role == "Leader") {
+            if leaders.get(&group.group).is_none_or(|(other, _)| other.term <= group.term) {
+                leaders.insert(group.group, (group, node));
+            }
+        }
+    }
+    leaders
 }
 
 #[cfg(test)]

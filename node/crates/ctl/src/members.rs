@@ -52,16 +52,8 @@ impl<'a> Members<'a> {
 
     /// Returns for each group the address of the member that reports to lead it in the newest term.
     pub(crate) fn leaders(&self) -> HashMap<u64, &str> {
-        let mut leaders: Vec<_> = self
-            .answers
-            .iter()
-            .filter_map(|status| Some((status.node.as_ref()?, &status.groups)))
-            .flat_map(|(node, groups)| groups.iter().map(move |group| (group, node)))
-            .filter(|(group, _)| group.role == "Leader")
-            .collect();
-        // The newest term comes last, and stays in the map.
-        leaders.sort_by_key(|(group, _)| group.term);
-        leaders.into_iter().map(|(group, node)| (group.group, node.address.as_str())).collect()
+        let leaders = cluster::leaders(&self.answers).into_iter();
+        leaders.map(|(group, (_, node))| (group, node.address.as_str())).collect()
     }
 
     /// Returns the arguments that reach a member.

@@ -8,6 +8,8 @@ pub(crate) use banyan_client::cluster::{Cluster, Group, KEYS, Member, Replica, n
 
 /// Most rows of a table, unless all are wanted.
 pub(crate) const ROWS_MAX: usize = 100;
+/// Most members that are named for one kind of problem; more are counted.
+const NAMED_MAX: usize = 10;
 
 /// Returns a cluster as tables. A table with more than `rows_max` rows begins with those that need a hand.
 pub(crate) fn shown(of: &Cluster, rows_max: usize) -> String {
@@ -97,21 +99,32 @@ pub(crate) fn attention(of: &Cluster) -> String {
     }
     let awaited = awaited(of);
     if !awaited.is_empty() {
+        let (named, others) = awaited.split_at(awaited.len().min(NAMED_MAX));
+        let others = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
         text.push_str(&format!(
-            "attention groups without a leader miss these members: {}\n",
-            awaited.join(", ")
+            "attention groups without a leader miss these members: {}{others}\n",
+            named.join(", ")
         ));
     }
-    for (member, offset_ms) in wrong_clocks(of) {
+    let clocks = wrong_clocks(of).map(|(member, offset_ms)| {
         let (by, way) = clock_difference(offset_ms);
-        text.push_str(&format!("attention the clock of {} is {by} {way} the others\n", member.address));
+        format!("the clock of {} is {by} {way} the others", member.address)
+    });
+    let not_ready = of.members.iter().filter_map(|member| {
+        Some(format!("{} is not ready: {}", member.address, member.not_ready.as_ref()?))
+    });
+    text + &first_problems(clocks, "more clocks are wrong")
+        + &first_problems(not_ready, "more members are not ready")
+}
+
+/// Returns a line for each of the first problems of a kind, and one with the number of the others.
+fn first_problems(mut problems: impl Iterator<Item = String>, others: &str) -> String {
+    let mut lines: Vec<String> = problems.by_ref().take(NAMED_MAX).collect();
+    match problems.count() {
+        0 => {}
+        count => lines.push(format!("{count} {others}: -o json lists them")),
     }
-    for member in &of.members {
-        if let Some(why) = &member.not_ready {
-            text.push_str(&format!("attention {} is not ready: {why}\n", member.address));
-        }
-    }
-    text
+    lines.iter().flat_map(|line| ["attention ", line, "\n"]).collect()
 }
 
 /// Returns the addresses of the silent members whose replicas the groups without a leader miss.
@@ -267,6 +280,18 @@ mod tests {
             "... 2 more, 0 of them not as they should be: --all lists them",
         ];
         assert_eq!(lines, expected);
+    }
+
+    #[test]
+    fn of_many_members_with_a_problem_the_first_are_named() {
+        let state =
+            DirectoryState { cluster: 9, members: (1..=1_000).map(info).collect(), ..Default::default() };
+        let process = Some(ProcessStatus { not_ready: "stopping".to_owned(), ..Default::default() });
+        let status =
+            |node| NodeStatus { node: Some(info(node)), process: process.clone(), ..Default::default() };
+        let text = attention(&Cluster::of(Some(state), &(1..=1_000).map(status).collect::<Vec<_>>()));
+        assert_eq!(text.matches("is not ready: stopping").count(), NAMED_MAX);
+        assert!(text.ends_with("attention 990 more members are not ready: -o json lists them\n"), "{text}");
     }
 
     #[test]

@@ -10,6 +10,7 @@ use super::{
     table::{Table, figure, span},
 };
 use crate::status::{Cluster, Group, clock_difference, wrong_clocks};
+use banyan_client::cluster;
 use banyan_model::Timestamp;
 use banyan_proto::v1::{GroupStatus, NodeInfo, NodeStatus};
 use std::{
@@ -73,18 +74,15 @@ impl Snapshot {
     pub(super) fn of(answers: &ClusterAnswers, now: Instant, clock: Timestamp) -> Snapshot {
         let statuses: Vec<NodeStatus> = answers.voices().map(|voice| voice.status().clone()).collect();
         let cluster = Cluster::of(answers.directory().cloned(), &statuses);
-        let mut leaders: HashMap<u64, (&MemberAnswers, &GroupStatus)> = HashMap::new();
+        let voices: HashMap<u64, &MemberAnswers> =
+            answers.voices().filter_map(|voice| Some((voice.status().node.as_ref()?.node, voice))).collect();
+        let leaders = cluster::leaders(answers.voices().map(MemberAnswers::status)).into_iter();
+        let leaders =
+            leaders.map(|(group, (replica, node))| (group, (voices[&node.node], replica))).collect();
         let mut newest: HashMap<u64, &GroupStatus> = HashMap::new();
-        for voice in answers.voices() {
-            for replica in &voice.status().groups {
-                if newest.get(&replica.group).is_none_or(|known| known.term <= replica.term) {
-                    newest.insert(replica.group, replica);
-                }
-                if replica.role == "Leader"
-                    && leaders.get(&replica.group).is_none_or(|(_, known)| known.term <= replica.term)
-                {
-                    leaders.insert(replica.group, (voice, replica));
-                }
+        for replica in answers.voices().flat_map(|voice| &voice.status().groups) {
+            if newest.get(&replica.group).is_none_or(|known| known.term <= replica.term) {
+                newest.insert(replica.group, replica);
             }
         }
         let names = names(answers.members());
