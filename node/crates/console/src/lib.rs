@@ -14,6 +14,7 @@
 
 pub use renamed::*;
 
+mod cache;
 mod config;
 mod console;
 mod door;

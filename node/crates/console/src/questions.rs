@@ -3,6 +3,7 @@
 //! However many people use the console, each question is sent at most once in [`FRESH`].
 
 use crate::{
+    cache::Cache,
     overview::{Overview, Selection},
     reply::{json, refusal},
 };
@@ -14,13 +15,12 @@ use banyan_client::{
 };
 use banyan_model::{Entity, Path, Scl, Timestamp};
 use banyan_proto::v1::{
-    DirectoryState, ExplainRequest, Method, StatusRequest, StoredQuestion, SubscriptionsQuestion,
-    admin_client::AdminClient,
+    DirectoryState, ExplainRequest, Method, StoredQuestion, SubscriptionsQuestion, admin_client::AdminClient,
 };
 use http::StatusCode;
 use serde_json::{Value, json as value};
 use std::{sync::Arc, time::Duration};
-use tokio::{sync::Mutex, time::Instant};
+use tokio::time::Instant;
 use tonic::transport::Channel;
 
 /// Maximum age of an answer.
@@ -33,49 +33,29 @@ const WITHIN: Duration = Duration::from_secs(3);
 /// Time limit for an explanation, which may need the leader of a shard and rights of other SCLs.
 const EXPLAINED_WITHIN: Duration = Duration::from_secs(12);
 
-/// The latest answer and the time of its question; simultaneous requests wait for it.
-#[derive(Default)]
-struct CachedAnswer(Mutex<Option<(Instant, Arc<Value>)>>);
-
-impl CachedAnswer {
-    async fn get_or_ask(&self, ask: impl Future<Output = Value>) -> Arc<Value> {
-        let mut newest = self.0.lock().await;
-        if let Some((at, answer)) = &*newest
-            && at.elapsed() < FRESH
-        {
-            return Arc::clone(answer);
-        }
-        let answer = Arc::new(ask.await);
-        *newest = Some((Instant::now(), Arc::clone(&answer)));
-        answer
-    }
-}
-
-/// The latest status of the cluster.
-#[derive(Default)]
-struct CachedStatus {
+/// The status of the cluster.
+struct Status {
     /// Members send it again only after a change.
     directory: Option<DirectoryState>,
-    /// With the time until which it is used.
-    overview: Option<(Instant, Arc<Overview>)>,
+    overview: Overview,
 }
 
 pub(crate) struct Questions {
     client: Client,
-    status: Mutex<CachedStatus>,
-    edges: CachedAnswer,
-    stored: CachedAnswer,
-    subscriptions: CachedAnswer,
+    status: Cache<Status>,
+    edges: Cache<Value>,
+    stored: Cache<Value>,
+    subscriptions: Cache<Value>,
 }
 
 impl Questions {
     pub(crate) fn new(client: Client) -> Questions {
         Questions {
             client,
-            status: Mutex::default(),
-            edges: CachedAnswer::default(),
-            stored: CachedAnswer::default(),
-            subscriptions: CachedAnswer::default(),
+            status: Cache::default(),
+            edges: Cache::default(),
+            stored: Cache::default(),
+            subscriptions: Cache::default(),
         }
     }
 
@@ -90,58 +70,27 @@ impl Questions {
     }
 
     async fn with_status(&self, answer: impl FnOnce(&Overview) -> Response) -> Response {
-        let overview = self.status().await;
+        let status = self.status.get_or_ask(|before| ask_status(self.client.clone(), before)).await;
+        let overview = &status.overview;
         if overview.cluster.cluster.is_none() {
             return refusal(StatusCode::BAD_GATEWAY, "no member of the cluster answers");
         }
-        answer(&overview)
-    }
-
-    async fn status(&self) -> Arc<Overview> {
-        let mut cached = self.status.lock().await;
-        if let Some((until, overview)) = &cached.overview
-            && Instant::now() < *until
-        {
-            return Arc::clone(overview);
-        }
-        let status = |request: StatusRequest| {
-            move |mut admin: AdminClient<Channel>| async move { admin.status(request).await }
-        };
-        // One member is asked first, so that not all of them send a changed directory.
-        let request = cluster::status_after(cached.directory.as_ref());
-        let first = self.client.ask_any_member(WITHIN, status(request)).await.and_then(Result::ok);
-        let has_answered = first.is_some();
-        if let Some(directory) = first.and_then(|status| status.directory) {
-            cached.directory = Some(directory);
-        }
-        let request = cluster::status_after(cached.directory.as_ref());
-        let asked_at = Instant::now();
-        let statuses: Vec<_> =
-            self.client.ask_members(WITHIN, status(request)).await.into_iter().flatten().collect();
-        if let Some(directory) = cluster::directory(&statuses) {
-            cached.directory = Some(directory);
-        }
-        let directory = cached.directory.clone().filter(|_| has_answered || !statuses.is_empty());
-        let cluster = Cluster::of(directory, &statuses);
-        let fresh = FRESH.max(FRESH_PER_GROUP.mul_f64(cluster.groups.len() as f64));
-        let before = cached.overview.as_ref().map(|(_, overview)| &**overview);
-        let overview = Arc::new(Overview::new(cluster, asked_at, before));
-        cached.overview = Some((Instant::now() + fresh, Arc::clone(&overview)));
-        overview
+        answer(overview)
     }
 
     /// Returns the output of `banyan ctl edges -o json`.
     pub(crate) async fn edges(&self) -> Response {
-        let ask = async { value!({ "edges": self.client.edges(WITHIN).await }) };
-        json(StatusCode::OK, &*self.edges.get_or_ask(ask).await)
+        let client = self.client.clone();
+        cached(&self.edges, async move { value!({ "edges": client.edges(WITHIN).await }) }).await
     }
 
     /// Returns the requests stored for other SCLs.
     pub(crate) async fn stored(&self) -> Response {
-        let ask = async {
+        let client = self.client.clone();
+        let ask = async move {
             let question =
                 |mut admin: AdminClient<Channel>| async move { admin.stored(StoredQuestion {}).await };
-            let answers = self.client.ask_members(WITHIN, question).await;
+            let answers = client.ask_members(WITHIN, question).await;
             let silent = answers.iter().filter(|answer| answer.is_none()).count();
             let mut all = Vec::new();
             let mut more = false;
@@ -153,18 +102,20 @@ impl Questions {
             let lines: Vec<_> = all.iter().map(stored::Line::from).collect();
             value!({ "stored": lines, "more": more, "silent_members": silent })
         };
-        json(StatusCode::OK, &*self.stored.get_or_ask(ask).await)
+        cached(&self.stored, ask).await
     }
 
     /// Returns the subscriptions at or below a path with their waiting notifications, the longest waiting first.
     pub(crate) async fn subscriptions(&self, scl: &Scl, below: Option<Path>) -> Response {
-        let ask = async {
-            let wire = below.as_ref().map(Into::into);
+        let client = self.client.clone();
+        let scl = scl.clone();
+        let wire = below.as_ref().map(Into::into);
+        let ask = async move {
             let question = |mut admin: AdminClient<Channel>| {
                 let below = wire.clone();
                 async move { admin.subscriptions(SubscriptionsQuestion { below }).await }
             };
-            let answers = self.client.ask_members(WITHIN, question).await;
+            let answers = client.ask_members(WITHIN, question).await;
             let silent = answers.iter().filter(|answer| answer.is_none()).count();
             let mut all = Vec::new();
             let mut more = false;
@@ -192,7 +143,7 @@ impl Questions {
         };
         // A question about a part of the tree is not shared, and must not wait for others.
         match below {
-            None => json(StatusCode::OK, &*self.subscriptions.get_or_ask(ask).await),
+            None => cached(&self.subscriptions, ask).await,
             Some(_) => json(StatusCode::OK, &ask.await),
         }
     }
@@ -227,4 +178,29 @@ impl Questions {
             None => refusal(StatusCode::BAD_GATEWAY, "no member of the cluster answers"),
         }
     }
+}
+
+async fn cached(cache: &Cache<Value>, ask: impl Future<Output = Value> + Send + 'static) -> Response {
+    json(StatusCode::OK, &*cache.get_or_ask(|_| async { (ask.await, FRESH) }).await)
+}
+
+/// Returns the status, and the time for which it is used.
+async fn ask_status(client: Client, before: Option<Arc<Status>>) -> (Status, Duration) {
+    let question = |directory: Option<&DirectoryState>| {
+        let request = cluster::status_after(directory);
+        move |mut admin: AdminClient<Channel>| async move { admin.status(request).await }
+    };
+    let directory = before.as_ref().and_then(|before| before.directory.clone());
+    // One member is asked first, so that not all of them send a changed directory.
+    let first = client.ask_any_member(WITHIN, question(directory.as_ref())).await.and_then(Result::ok);
+    let has_answered = first.is_some();
+    let directory = first.and_then(|status| status.directory).or(directory);
+    let asked_at = Instant::now();
+    let answers = client.ask_members(WITHIN, question(directory.as_ref())).await;
+    let statuses: Vec<_> = answers.into_iter().flatten().collect();
+    let directory = cluster::directory(&statuses).or(directory);
+    let cluster = Cluster::of(directory.clone().filter(|_| has_answered || !statuses.is_empty()), &statuses);
+    let lifetime = FRESH.max(FRESH_PER_GROUP.mul_f64(cluster.groups.len() as f64));
+    let overview = Overview::new(cluster, asked_at, before.as_ref().map(|before| &before.overview));
+    (Status { directory, overview }, lifetime)
 }

@@ -1,5 +1,6 @@
 /** Commands of managed devices: execInstances, and what TR-069 calls a fault, in plain words. */
 import type { WakeFailure } from "./api";
+import { isLwM2m } from "./lwm2m";
 import type { Attributes } from "./resource";
 
 /** A command that was given to a device. */
@@ -56,6 +57,8 @@ const faults: Record<string, string> = {
 export function fault(code: string, text = ""): Fault {
   // The SCL itself has ended the command, and says why.
   if (/^(outcome unknown|cancelled)/.test(text)) return { words: text, code };
+  // So has the edge for a code of CoAP, or the Update Result of LwM2M.
+  if (text && /^\d(\.\d\d)?$/.test(code)) return { words: text, code };
   return { words: faults[code] ?? "the device reports a fault", code: [code, text].filter(Boolean).join(" ") };
 }
 
@@ -82,6 +85,7 @@ export function reason(one: Execution, all: Execution[], address: unknown, failu
   if (one.status === "STARTED") return "The device has it and has not reported the end yet.";
   const isBefore = (other: Execution) => other.status !== "FINISHED" && other.created < one.created;
   if (transfers(one) && all.some(other => transfers(other) && isBefore(other))) return "An earlier transfer has to end first.";
+  if (isLwM2m(address)) return "It waits for the next message of the device.";
   if (failure) return "The device could not be woken: it gets the command when it next reports by itself.";
   return address
     ? "The device was asked to report. If it cannot be reached, it gets the command when it next reports by itself."

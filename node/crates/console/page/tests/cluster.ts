@@ -9,7 +9,8 @@ const METER = "/m2m/applications/meterReader";
 
 export default async function () {
   const program = join(process.env.PROGRAMS!, "banyan");
-  const cluster = spawn(program, ["dev", "--listen", "127.0.0.1:0"], { stdio: ["ignore", "pipe", "ignore"] });
+  process.env.COAP = await freePort();
+  const cluster = spawn(program, ["dev", "--listen", "127.0.0.1:0", "--coap", process.env.COAP], { stdio: ["ignore", "pipe", "ignore"] });
   const [, base, console, password] = await announced(cluster, /sclBase {2}(\S+)\/m2m[^]*console {2}(\S+) {2}\(sign in as dev with (\w+)\)/);
   Object.assign(process.env, { SCL: base, CONSOLE: console, PASSWORD: password });
 
@@ -30,6 +31,13 @@ async function listening(server: Server): Promise<string> {
   server.listen(0, "127.0.0.1");
   await once(server, "listening");
   return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+}
+
+async function freePort(): Promise<string> {
+  const server = createServer();
+  const { port } = new URL(await listening(server));
+  await once(server.close(), "close");
+  return port;
 }
 
 function announced(cluster: ChildProcess, pattern: RegExp): Promise<RegExpExecArray> {

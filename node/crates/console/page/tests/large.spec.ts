@@ -97,3 +97,18 @@ test("the edge finds a group, and takes a page that there is not for the last on
   await expect(page.getByText("None like that.")).toBeVisible();
   await expect(page.getByRole("status")).toContainText("3 nodes answer");
 });
+
+test("of many edges those that miss nodes come first", async ({ page }) => {
+  await page.route("**/api/edges", async route => {
+    const [real] = (await (await route.fetch()).json()).edges;
+    const edge = (index: number) => ({ ...real, edge: `${index}`, host: `edge-${index}`, members: index === 99 ? 1 : 3 });
+    await route.fulfill({ json: { edges: Array.from({ length: 100 }, (_, index) => edge(index)) } });
+  });
+  await page.reload();
+  const edges = page.getByRole("table", { name: "Edges" }).locator("tbody tr");
+  await expect(edges).toHaveCount(ROWS);
+  await expect(edges.first()).toContainText("edge-99");
+  await page.getByRole("group", { name: "Pages of edges" }).getByRole("button", { name: "Last" }).click();
+  await expect(edges.last()).toContainText("edge-98");
+  await page.unrouteAll({ behavior: "wait" });
+});

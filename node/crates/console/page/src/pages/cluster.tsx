@@ -20,9 +20,12 @@ const COLUMNS_MAX = 12;
 const FOUND_AT_A_GLANCE = 25;
 /** Edges that a problem names; more are counted. */
 const NAMED_MAX = 5;
+/** Edges on a page. */
+const ROWS = 25;
 
 export function Cluster({ route }: View) {
   const selection = { find: route.query.get("find") ?? "", nodes: route.query.get("nodes") ?? "", groups: route.query.get("groups") ?? "" };
+  const edgesPage = route.query.get("edges") ?? "";
   const question = `overview?${new URLSearchParams(selection)}`;
   const { data: answer, error } = useLive(signal => ask<Overview>(question, { signal }), EVERY, question);
   // The page before stays until the next one is here, and so does the focus.
@@ -33,7 +36,8 @@ export function Cluster({ route }: View) {
   const { totals, nodes, groups } = data;
   const answering = totals.nodes - data.problems.silent.count;
   const minutes = sums(edges ?? []);
-  const turn = (list: "nodes" | "groups") => (page: number) => go(to("cluster", "", { ...selection, [list]: page > 1 ? `${page}` : "" }), true);
+  const shownEdges = edges && pageOfEdges(edges, answering, Number(edgesPage) || 1);
+  const turn = (list: "nodes" | "groups" | "edges") => (page: number) => go(to("cluster", "", { ...selection, edges: edgesPage, [list]: page > 1 ? `${page}` : "" }), true);
   return (
     <>
       <h1>Cluster</h1>
@@ -74,9 +78,18 @@ export function Cluster({ route }: View) {
       {groups.rows.length ? <Groups data={data} /> : <p class="none">None like that.</p>}
 
       <h2>Edges</h2>
-      {edges && <Edges edges={edges} nodes={totals.nodes} answering={answering} />}
+      {shownEdges && <Pages label="Pages of edges" of={shownEdges} turn={turn("edges")} />}
+      {shownEdges && <Edges edges={shownEdges.rows} nodes={totals.nodes} answering={answering} />}
     </>
   );
+}
+
+/** A page of the edges, first those that do not reach all nodes. The sums of the traffic need all edges, so they are cut here. */
+function pageOfEdges(edges: Edge[], answering: number, wanted: number): Page<Edge> {
+  const pages = Math.max(1, Math.ceil(edges.length / ROWS));
+  const page = Math.min(Math.max(1, Math.floor(wanted)), pages);
+  const ordered = [...edges.filter(edge => edge.members < answering), ...edges.filter(edge => edge.members >= answering)];
+  return { page, pages, found: edges.length, rows: ordered.slice((page - 1) * ROWS, page * ROWS) };
 }
 
 /** Buttons that turn the pages of a list, if it has several. */

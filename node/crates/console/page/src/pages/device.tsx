@@ -5,7 +5,8 @@ import type { View } from "../app";
 import { As, Because, find, isRefusal, read, useAs, useChange } from "../asking";
 import { type Execution, execution, reason, transfers } from "../command";
 import { useLive } from "../live";
-import { Table, Trouble, When, decoded, many } from "../parts";
+import { type Registration, isLwM2m, registration } from "../lwm2m";
+import { Table, Trouble, When, decoded, many, span } from "../parts";
 import { type Resource, children } from "../resource";
 import { to } from "../route";
 import { useEdges } from "../traffic";
@@ -39,6 +40,7 @@ export function Device({ scl, session, route: { path } }: View) {
         <span class="actions">
           <a href={to("tree", path)}>Resource</a>
           <a href={to("tree", `${path}/mgmtObjs`)}>Management objects</a>
+          {isLwM2m(data.owner.attributes.remTriggerAddr) && <a href={to("tree", `${path}/containers`)}>Values</a>}
         </span>
       </div>
       <As scl={scl} />
@@ -61,6 +63,7 @@ function Description({ of: { owner, objects }, as, failure }: { of: Found; as: s
   const info = objects.find(({ type }) => type === "etsiDeviceInfo")?.attributes;
   const changed = objects.map(({ attributes }) => String(attributes.lastModifiedTime)).sort().at(-1);
   const address = owner.attributes.remTriggerAddr;
+  const registered = registration(objects);
   const shown = {
     Manufacturer: info?.manufacturer,
     Model: [info?.model, info?.deviceType].filter(Boolean).join(", "),
@@ -81,7 +84,7 @@ function Description({ of: { owner, objects }, as, failure }: { of: Found; as: s
               </div>
             ),
         )}
-        {changed && (
+        {changed && !registered && (
           <div>
             <dt>Last change</dt>
             <dd>
@@ -89,13 +92,17 @@ function Description({ of: { owner, objects }, as, failure }: { of: Found; as: s
             </dd>
           </div>
         )}
-        <div>
-          <dt>Wake-up address</dt>
-          <dd>
-            {address ? <code>{String(address)}</code> : "none"}{" "}
-            <small>{address ? "The edge asks it to report when a command waits." : "It cannot be woken and gets commands when it next reports by itself."}</small>
-          </dd>
-        </div>
+        {registered || isLwM2m(address) ? (
+          <Registered of={registered} />
+        ) : (
+          <div>
+            <dt>Wake-up address</dt>
+            <dd>
+              {address ? <code>{String(address)}</code> : "none"}{" "}
+              <small>{address ? "The edge asks it to report when a command waits." : "It cannot be woken and gets commands when it next reports by itself."}</small>
+            </dd>
+          </div>
+        )}
         {failure && (
           <div>
             <dt>Not woken</dt>
@@ -105,6 +112,33 @@ function Description({ of: { owner, objects }, as, failure }: { of: Found; as: s
           </div>
         )}
       </dl>
+    </>
+  );
+}
+
+function Registered({ of }: { of?: Registration }) {
+  const rows: [string, preact.ComponentChildren][] = of
+    ? [
+        ["LwM2M", `${of.version}, registered as ${of.endpoint}`],
+        [
+          "Last contact",
+          <>
+            <When at={of.lastContact} /> from <code>{of.address}</code> <small>Its latest registration or update.</small>
+          </>,
+        ],
+        ["Lifetime", of.lifetimeSeconds ? span(1000 * of.lifetimeSeconds) : "without an end"],
+        ["Commands", of.isQueued ? "wait for its next message: it is in queue mode" : "are sent at once"],
+        ["Objects", <code>{of.objects}</code>],
+      ]
+    : [["LwM2M", "not registered: it has left, or its lifetime is over"]];
+  return (
+    <>
+      {rows.map(([name, value]) => (
+        <div key={name}>
+          <dt>{name}</dt>
+          <dd>{value}</dd>
+        </div>
+      ))}
     </>
   );
 }

@@ -1,0 +1,34 @@
+/** Devices of LwM2M: what the management object `registration` says (docs/coap.md). */
+import type { Resource } from "./resource";
+
+const NAMESPACE = "urn:banyan:lwm2m";
+
+export interface Registration {
+  endpoint: string;
+  version: string;
+  lifetimeSeconds: number;
+  /** True if the device sleeps between its messages. */
+  isQueued: boolean;
+  objects: string;
+  address: string;
+  lastContact: string;
+}
+
+/** True for the remTriggerAddr of such a device. It stays when the registration ends. */
+export const isLwM2m = (address: unknown) => String(address).startsWith("lwm2m:");
+
+export function registration(objects: Resource[]): Registration | undefined {
+  const attributes = objects.find(({ attributes }) => attributes.moID === NAMESPACE)?.attributes;
+  const text = (name: string) => String(attributes?.[`{${NAMESPACE}}${name}`] ?? "");
+  return (
+    attributes && {
+      endpoint: text("endpoint"),
+      version: text("version"),
+      lifetimeSeconds: Number(text("lifetime")),
+      isQueued: text("queueMode") === "true",
+      objects: text("objects"),
+      address: text("address"),
+      lastContact: text("lastContact"),
+    }
+  );
+}

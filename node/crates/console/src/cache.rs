@@ -1,0 +1,75 @@
+//! The latest answer to a question, for all who ask it at the same time or soon after.
+
+use futures_util::{
+    FutureExt,
+    future::{BoxFuture, Shared},
+};
+use parking_lot::Mutex;
+use std::{sync::Arc, time::Duration};
+use tokio::time::Instant;
+
+/// An answer that is on its way, or is there with the time until which it is used.
+type Entry<T> = Shared<BoxFuture<'static, (Arc<T>, Instant)>>;
+
+pub(crate) struct Cache<T>(Mutex<Option<Entry<T>>>);
+
+impl<T> Default for Cache<T> {
+    fn default() -> Cache<T> {
+        Cache(Mutex::new(None))
+    }
+}
+
+impl<T: Send + Sync + 'static> Cache<T> {
+    /// Returns the answer that is fresh or on its way. Otherwise `ask` gets the outdated one, and returns a new one with its lifetime.
+    pub(crate) async fn get_or_ask<F>(&self, ask: impl FnOnce(Option<Arc<T>>) -> F) -> Arc<T>
+    where
+        F: Future<Output = (T, Duration)> + Send + 'static,
+    {
+        self.entry(ask).await.0
+    }
+
+    fn entry<F>(&self, ask: impl FnOnce(Option<Arc<T>>) -> F) -> Entry<T>
+    where
+        F: Future<Output = (T, Duration)> + Send + 'static,
+    {
+        let mut latest = self.0.lock();
+        let is_fresh = |entry: &&Entry<T>| entry.peek().is_none_or(|(_, until)| Instant::now() < *until);
+        if let Some(entry) = latest.as_ref().filter(is_fresh) {
+            return entry.clone();
+        }
+        let outdated = latest.as_ref().and_then(Shared::peek).map(|(answer, _)| Arc::clone(answer));
+        let entry = ask(outdated)
+            .map(|(answer, lifetime)| (Arc::new(answer), Instant::now() + lifetime))
+            .boxed()
+            .shared();
+        // A question goes on when its browser leaves: half of an old answer must not wait for the next one.
+        tokio::spawn(entry.clone());
+        latest.insert(entry).clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::time::{sleep, timeout};
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    #[tokio::test(start_paused = true)]
+    async fn a_question_is_asked_once_while_its_answer_is_fresh() {
+        let cache = Cache::<u32>::default();
+        let count = || {
+            cache.get_or_ask(|before| async move {
+                sleep(SECOND).await;
+                (before.map_or(1, |before| *before + 1), 5 * SECOND)
+            })
+        };
+        assert_eq!(tokio::join!(count(), count()), (Arc::new(1), Arc::new(1)));
+        sleep(4 * SECOND).await;
+        assert_eq!(*count().await, 1);
+        sleep(2 * SECOND).await;
+        timeout(SECOND / 2, count()).await.unwrap_err();
+        sleep(60 * SECOND).await;
+        assert_eq!(*count().await, 3, "the second answer came without anybody who waited for it");
+    }
+}
