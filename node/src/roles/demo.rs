@@ -11,10 +11,9 @@
 //! Names carry a random suffix, so the demo can be repeated and several people can run it at once. A run that completes
 //! deletes its resources; a run that fails leaves them for inspection until they expire.
 //!
-//! In reading order: the scenario below, `gateway` with its second half where a gateway takes part, `device` with a managed
-//! device, `body` with the
-//! request bodies, `step` for one request and its expected response, `listener` for the application that receives
-//! notifies, `print` for the output.
+//! In reading order: the scenario below, `gateway` with its second half where a gateway takes part, `device` and `sensor` with
+//! devices of TR-069 and LwM2M, `body` with the request bodies, `step` for one request and its expected response, `listener` for
+//! the application that receives notifies, `print` for the output.
 
 pub use crate::renamed::roles::demo::*;
 
@@ -23,6 +22,7 @@ mod device;
 mod gateway;
 mod listener;
 mod print;
+mod sensor;
 mod step;
 
 #[cfg(test)]
@@ -125,7 +125,22 @@ pub fn play_with<'a>(
     gateway: Option<&'a Participant>,
     devices: Option<SocketAddr>,
 ) -> LocalBoxFuture<'a, Result<(), DemoError>> {
-    Box::pin(perform(base_url, gateway, devices, Printer::stdout(), TimeLimits::default()))
+    play_with_ports(base_url, gateway, DevicePorts { cwmp: devices, coap: None })
+}
+
+/// The addresses at which an edge takes devices without passwords. A device takes part for each that is there.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct DevicePorts {
+    pub(super) cwmp: Option<SocketAddr>,
+    pub(super) coap: Option<SocketAddr>,
+}
+
+pub(super) fn play_with_ports<'a>(
+    base_url: &'a str,
+    gateway: Option<&'a Participant>,
+    ports: DevicePorts,
+) -> LocalBoxFuture<'a, Result<(), DemoError>> {
+    Box::pin(perform(base_url, gateway, ports, Printer::stdout(), TimeLimits::default()))
 }
 
 /// Paths of the parties' resources; their names end in the random suffix of this run.
@@ -159,7 +174,7 @@ const MEASUREMENTS: [&str; 3] = ["12.1 kWh", "12.4 kWh", "12.9 kWh"];
 async fn perform(
     base_url: &str,
     gateway: Option<&Participant>,
-    devices: Option<SocketAddr>,
+    ports: DevicePorts,
     printer: Printer,
     patience: TimeLimits,
 ) -> Result<(), DemoError> {
@@ -176,8 +191,11 @@ async fn perform(
     if let Some(gateway) = gateway {
         gateway::play(&mut player, &cast, gateway, patience).await?;
     }
-    if let Some(devices) = devices {
-        device::play(&mut player, &cast, devices, patience).await?;
+    if let Some(edge) = ports.cwmp {
+        device::play(&mut player, &cast, edge, patience).await?;
+    }
+    if let Some(edge) = ports.coap {
+        sensor::play(&mut player, &cast, edge, patience).await?;
     }
     player.say("The flow is complete: every answer was the expected one.")?;
     Ok(())

@@ -11,7 +11,7 @@ use crate::{
     config::gateway,
     config::{Config, ConfigError, KeySettings, Storage},
     directory::FoundingSettings,
-    roles::demo::{self, Participant},
+    roles::demo::{self, DevicePorts, Participant},
     roles::gateway::{self as gateway_role, GatewayError, RunningGateway},
     roles::node::{self, Node, RunError, StartError},
     security::{Keys, KeysError},
@@ -284,7 +284,7 @@ async fn serve(arguments: &Arguments, folder: &Path, stop: impl Future<Output = 
     let listens = edge.addresses().http.unwrap_or(arguments.listen);
     let console = edge.addresses().admin.unwrap_or(arguments.console);
     let mid = edge.addresses().mid_psk.unwrap_or(listens);
-    let devices = edge.devices_address();
+    let device_ports = DevicePorts { cwmp: edge.devices_address(), coap: edge.coap_address() };
     let mqtt = edge.mqtt_address();
     let provisioning = SecretFiles::new(folder)?;
     let url = format!("http://{listens}");
@@ -363,7 +363,7 @@ async fn serve(arguments: &Arguments, folder: &Path, stop: impl Future<Output = 
         let gateway =
             if has_gateway { Some(wait_registered(started, arguments, &keys).await?) } else { None };
         if arguments.demo {
-            return Ok(demo::play_with(&base(&url), gateway.as_ref(), devices).await?);
+            return Ok(demo::play_with_ports(&base(&url), gateway.as_ref(), device_ports).await?);
         }
         let greeting = Greeting {
             base: &base(&url),
@@ -441,8 +441,9 @@ async fn bind_edge(
 }
 
 fn edge_config(arguments: &Arguments, nodes: &[SocketAddr], people: PathBuf) -> banyan_edge::Config {
-    // The demo has a device of its own.
-    let devices = arguments.devices.or(arguments.demo.then_some((Ipv4Addr::LOCALHOST, 0).into()));
+    // The demo has devices of its own.
+    let for_demo = arguments.demo.then_some((Ipv4Addr::LOCALHOST, 0).into());
+    let devices = arguments.devices.or(for_demo);
     banyan_edge::Config {
         listen: Some(arguments.listen),
         admin: Some(arguments.console),
@@ -450,7 +451,7 @@ fn edge_config(arguments: &Arguments, nodes: &[SocketAddr], people: PathBuf) -> 
         // They are on this machine, and some clients return no cookie to an address without a name.
         devices: banyan_edge::config::Devices { listen: devices, direct: true, ..Default::default() },
         coap: banyan_edge::config::Coap {
-            listen: arguments.coap,
+            listen: arguments.coap.or(for_demo),
             listen_tcp: arguments.coap,
             listen_dtls: arguments.coaps,
             ..Default::default()

@@ -92,16 +92,19 @@ impl Edge {
         open_files::check(config.limits.connections_max);
         let metrics = Arc::new(Metrics::new(mem::take(&mut validated.certificates)));
         let stopped = CancellationToken::new();
+        let coap = Coap::bind(&config, Arc::clone(&validated.lwm2m_resources))?;
+        let datagram_addresses = coap.datagram_addresses();
         let inbound: Vec<Box<dyn Inbound>> = vec![
             Box::new(Web::bind(&config)?),
             Box::new(Mid::bind(&config, mem::take(&mut validated.mid))?),
             Box::new(DeviceListeners::bind(&config, Arc::clone(&validated.device_mapping)).await?),
             Box::new(Mqtt::bind(&config)?),
-            Box::new(Coap::bind(&config, Arc::clone(&validated.lwm2m_resources))?),
+            Box::new(coap),
         ];
         let operator = Operator::bind(&config, validated.people.take(), stopped.clone())?;
         let ports = inbound.iter().flat_map(|listeners| listeners.ports()).chain(operator.ports());
-        let addresses = ports.map(|port: &Port| (port.setting, port.address)).collect();
+        let addresses =
+            ports.map(|port: &Port| (port.setting, port.address)).chain(datagram_addresses).collect();
         Ok(Edge { config, validated, addresses, inbound, operator, stopped, uplink: None, metrics })
     }
 
@@ -133,6 +136,11 @@ impl Edge {
     /// Returns the address at which it takes plain MQTT.
     pub fn mqtt_address(&self) -> Option<SocketAddr> {
         self.addresses.get("mqtt.listen").copied()
+    }
+
+    /// Returns the address at which it takes plain CoAP over UDP.
+    pub fn coap_address(&self) -> Option<SocketAddr> {
+        self.addresses.get("coap.listen").copied()
     }
 
     /// Returns its metrics, for programs that serve them on a page of their own.

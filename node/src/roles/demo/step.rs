@@ -197,6 +197,11 @@ impl Player {
         DemoError::NoAnswer { step: self.step.clone(), source }
     }
 
+    /// Returns the failure of the current step that has waited for a message in vain.
+    pub(super) fn not_notified(&self, expected: String, heard: String, waited: Duration) -> DemoError {
+        DemoError::NotNotified { step: self.step.clone(), expected, heard, waited }
+    }
+
     /// Prints notifications until they have delivered all `contents`, in this order. Duplicates are allowed: delivery
     /// is at least once.
     pub(super) async fn expect_notifications(
@@ -210,12 +215,7 @@ impl Player {
         let mut received: Vec<String> = Vec::new();
         loop {
             let Ok(Some(notification)) = timeout_at(until, listener.next()).await else {
-                return Err(DemoError::NotNotified {
-                    step: self.step.clone(),
-                    expected: format!("{contents:?}"),
-                    heard: format!("{received:?}"),
-                    waited: within,
-                });
+                return Err(self.not_notified(format!("{contents:?}"), format!("{received:?}"), within));
             };
             self.printer.notification(&notification)?;
             for content in notification.contents {

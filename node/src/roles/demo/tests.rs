@@ -2,7 +2,7 @@
 //! that the accessRight does not name and notifies the contact, or misbehaves as the test demands.
 
 use super::{
-    DemoError, TimeLimits, listener, perform,
+    DemoError, DevicePorts, TimeLimits, listener, perform,
     print::{Printer, indent},
 };
 use banyan_binding::{
@@ -204,7 +204,8 @@ async fn play(fault: Fault, colour: bool) -> Play {
     let paper = Paper::default();
     let patience = TimeLimits { notification: Duration::from_millis(500), right: Duration::from_millis(500) };
     let printer = Printer::new(Box::new(paper.clone()), colour);
-    let result = perform(&format!("http://{address}/m2m/"), None, None, printer, patience).await;
+    let result =
+        perform(&format!("http://{address}/m2m/"), None, DevicePorts::default(), printer, patience).await;
     server.abort();
     let printed = String::from_utf8(paper.0.lock().clone()).expect("text");
     let deleted = pretender.state.lock().deleted.clone();
@@ -259,13 +260,19 @@ async fn without_an_scl_there_is_no_answer() {
     let address = unused.local_addr().expect("bound");
     drop(unused);
     let printer = || Printer::new(Box::new(io::sink()), false);
-    let played =
-        perform(&format!("http://{address}/m2m"), None, None, printer(), TimeLimits::default()).await;
+    let played = perform(
+        &format!("http://{address}/m2m"),
+        None,
+        DevicePorts::default(),
+        printer(),
+        TimeLimits::default(),
+    )
+    .await;
     assert!(matches!(played, Err(DemoError::NoAnswer { .. })), "{played:?}");
     for wrong in
         ["", "127.0.0.1:8080/m2m", "ftp://host/m2m", "https://host/m2m", "http://host/", "http://host/m2m?x"]
     {
-        let played = perform(wrong, None, None, printer(), TimeLimits::default()).await;
+        let played = perform(wrong, None, DevicePorts::default(), printer(), TimeLimits::default()).await;
         assert!(matches!(played, Err(DemoError::Address { .. })), "{wrong}: {played:?}");
     }
 }

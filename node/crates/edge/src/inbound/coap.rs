@@ -87,6 +87,11 @@ impl Coap {
             revocations: None,
         })
     }
+
+    /// Returns the addresses of its ports for UDP, each with the name of its setting.
+    pub(crate) fn datagram_addresses(&self) -> Vec<(&'static str, SocketAddr)> {
+        self.udp.iter().chain(&self.dtls).map(|port| (port.setting, port.address)).collect()
+    }
 }
 
 impl DatagramPort {
