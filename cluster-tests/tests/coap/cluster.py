@@ -17,12 +17,15 @@ BANYAN = Path(os.environ["PROGRAMS"]) / "banyan"
 IDENTITY, KEY, OWNER = "meter", "sesame", "/m2m/applications/meter"
 KEYS = f'coap.keys = [{{ identity = "{IDENTITY}", key_hex = "{KEY.encode().hex()}", entity = "{OWNER}" }}]'
 KNOWN_ADDRESS = "127.0.0.7"
+LOGIN = ("-u", IDENTITY, "-k", KEY)
+PORTS = 400
+FIRST_PORT = 7000 + PORTS * int(os.environ.get("PORT_RANGE", "0"))
 
 
 def free_port():
     """Returns a port that is free for TCP and UDP, below those that the kernel hands out."""
     while True:
-        port = 7000 + int.from_bytes(os.urandom(2)) % 3000
+        port = FIRST_PORT + int.from_bytes(os.urandom(2)) % PORTS
         try:
             with socket.create_server(("127.0.0.1", port)), socket.socket(type=socket.SOCK_DGRAM) as udp:
                 udp.bind(("127.0.0.1", port))
@@ -59,6 +62,11 @@ def http(port, method, path, body=None, headers=None):
         return 0, b"", {}
 
 
+def libcoap(*arguments, library="openssl"):
+    command = [f"coap-client-{library}", *map(str, arguments)]
+    return subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace", timeout=200, check=False).stdout
+
+
 class Program:
     def __init__(self, folder, role, settings, *arguments):
         self.admin = free_port()
@@ -81,7 +89,7 @@ class Program:
 
 
 class Edge(Program):
-    def __init__(self, folder, node, is_open):
+    def __init__(self, folder, node, is_open, settings=""):
         self.http, self.coap, self.coaps = free_port(), free_port(), free_port()
         settings = f"""
             listen = "127.0.0.1:{self.http}"
@@ -89,13 +97,13 @@ class Edge(Program):
             plaintext = true
             {"open" if is_open else "plaintext_credentials"} = true
             onem2m.enabled = true
-            [coap]
-            plain = [{{ source = "{KNOWN_ADDRESS}", entity = "{OWNER}" }}]
-            listen = "127.0.0.1:{self.coap}"
-            listen_tcp = "127.0.0.1:{self.coap}"
-            listen_dtls = "127.0.0.1:{self.coaps}"
-            public_host = "127.0.0.1"
-            awake_ms = 1000
+            {settings}
+            coap.plain = [{{ source = "{KNOWN_ADDRESS}", entity = "{OWNER}" }}]
+            coap.listen = "127.0.0.1:{self.coap}"
+            coap.listen_tcp = "127.0.0.1:{self.coap}"
+            coap.listen_dtls = "127.0.0.1:{self.coaps}"
+            coap.public_host = "127.0.0.1"
+            coap.awake_ms = 1000
         """
         secrets = folder / f"secrets-{self.http}.toml"
         password = f'credentials = [{{ user = "{IDENTITY}", password = "{KEY}", entity = "{OWNER}" }}]'
@@ -138,8 +146,8 @@ class ClusterTest(unittest.TestCase):
                 print(text)
             self.assertNotIn("panicked", text)
 
-    def another_edge(self, is_open=True):
-        edge = Edge(self.folder, self.node, is_open)
+    def another_edge(self, is_open=True, settings=""):
+        edge = Edge(self.folder, self.node, is_open, settings)
         self.addCleanup(edge.kill)
         edge.wait_until_ready()
         return edge

@@ -23,6 +23,8 @@ class Device:
         self.observations, self.requests, self.package = {}, [], b""
         self.responses = queue.Queue()
         self.is_awake = self.is_on = True
+        # Methods and paths that it refuses, and whether a download stays unfinished.
+        self.refusals, self.is_downloading = set(), False
         self.move()
         thread = threading.Thread(target=self.run)
         thread.start()
@@ -77,7 +79,9 @@ class Device:
     def serve(self, request):
         path = "/" + "/".join(request.opt.uri_path)
         self.requests.append((request.code, path, request.payload))
-        if request.code == GET:
+        if (request.code, path) in self.refusals:
+            self.send(reply(request, Code.METHOD_NOT_ALLOWED))
+        elif request.code == GET:
             self.send(self.read(request, path))
         elif path == "/5/0/0":
             self.take_block(request)
@@ -89,7 +93,7 @@ class Device:
             if request.code == PUT:
                 self.values[path] = request.payload.decode()
             if path == "/5/0/1" and request.payload:
-                self.change("/5/0/3", 2)
+                self.change("/5/0/3", 1 if self.is_downloading else 2)
             if path == "/5/0/2":
                 self.values |= {"/3/0/3": "2.0", "/5/0/5": 1}
                 self.change("/5/0/3", 0)

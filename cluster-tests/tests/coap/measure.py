@@ -2,16 +2,19 @@
 
 import ctypes
 import os
+import re
 import socket
 import statistics
 import time
 from pathlib import Path
 
-from aiocoap import GET, POST, Message
+from aiocoap import GET, POST, Code, Message
 from cluster import IDENTITY, KEY, OWNER, ClusterTest
 from wire import message
 
-SESSIONS, REQUESTS, TURNS = 19_000, 1_000, 5
+REQUESTS, TURNS = 1_000, 5
+# Sessions are made until the machine has only so much memory left.
+RESERVE_KIB = 2 << 20
 POINTER = ctypes.c_void_p
 OPENSSL = ctypes.CDLL("libssl.so.3")
 OPENSSL.DTLS_client_method.restype = OPENSSL.SSL_CTX_new.restype = OPENSSL.SSL_new.restype = POINTER
@@ -34,7 +37,7 @@ class Session:
 
     def __init__(self, number, port):
         self.udp = socket.socket(type=socket.SOCK_DGRAM)
-        self.udp.bind((f"127.1.{number // 250}.{number % 250 + 1}", 0))
+        self.udp.bind((f"127.{number // 62_500 + 1}.{number // 250 % 250}.{number % 250 + 1}", 0))
         self.udp.connect(("127.0.0.1", port))
         self.ssl = POINTER(OPENSSL.SSL_new(CONTEXT))
         OPENSSL.SSL_set_fd(self.ssl, self.udp.fileno())
@@ -49,6 +52,10 @@ class Session:
     def leave(self):
         OPENSSL.SSL_free(self.ssl)
         self.udp.close()
+
+
+def available_kibibytes():
+    return int(re.search(r"MemAvailable: +(\d+)", Path("/proc/meminfo").read_text())[1])
 
 
 class Costs(ClusterTest):
@@ -90,9 +97,15 @@ class Costs(ClusterTest):
             print(f"{name}: {statistics.median(turns):.0f} us of the edge's CPU")
 
     def test_sessions(self):
+        self.edge = self.another_edge(settings="coap.sessions_max = 10_000_000")
+        oldest, count = Session(0, self.edge.coaps), 1
+        self.addCleanup(oldest.leave)
         memory, cpu, start = self.kibibytes(), self.microseconds(), time.monotonic()
-        for number in range(1, SESSIONS + 1):
-            Session(number, self.edge.coaps).leave()
-        rate, cost = SESSIONS / (time.monotonic() - start), (self.microseconds() - cpu) / SESSIONS
-        self.assertGreaterEqual(self.edge.sessions(), SESSIONS)
-        print(f"{SESSIONS} sessions: {(self.kibibytes() - memory) / SESSIONS:.0f} KiB each; {rate:.0f} handshakes a second, {cost:.0f} us each")
+        while available_kibibytes() > RESERVE_KIB:
+            for number in range(count, count + 1_000):
+                Session(number, self.edge.coaps).leave()
+            count += 1_000
+        rate, cost = count / (time.monotonic() - start), (self.microseconds() - cpu) / count
+        self.assertEqual(self.edge.sessions(), count)
+        self.assertEqual(oldest.exchange(message(GET, "/m2m/applications/nobody")).code, Code.NOT_FOUND)
+        print(f"{count} sessions: {(self.kibibytes() - memory) / count:.0f} KiB each; {rate:.0f} handshakes a second, {cost:.0f} us each")

@@ -1,7 +1,6 @@
 """Requests over CoAP, from libcoap and aiocoap."""
 
 import asyncio
-import json
 import os
 import random
 import re
@@ -9,27 +8,23 @@ import subprocess
 
 import aiocoap
 from aiocoap import DELETE, GET, POST, PUT, RST, Code, Message
-from aiocoap.optiontypes import OpaqueOption, UintOption
+from aiocoap.optiontypes import OpaqueOption
 from cluster import (
     IDENTITY,
     KEY,
     KEYS,
     KNOWN_ADDRESS,
+    LOGIN,
     OWNER,
     ClusterTest,
     Program,
     free_port,
+    libcoap,
     wait_for,
 )
-from wire import Peer, message, reply
+from wire import Peer, message
 
 JSON, OCTETS = 50, 42
-LOGIN = ("-u", IDENTITY, "-k", KEY)
-
-
-def libcoap(*arguments, library="openssl"):
-    command = [f"coap-client-{library}", *map(str, arguments)]
-    return subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=200, check=False).stdout
 
 
 class Requests(ClusterTest):
@@ -55,6 +50,7 @@ class Requests(ClusterTest):
     def test_aiocoap_has_all_methods_blocks_and_conditions(self):
         async def run(base):
             context = await aiocoap.Context.create_client_context()
+            context.client_credentials.load_from_dict({"coaps://*": {"dtls": {"psk": KEY.encode(), "client-identity": IDENTITY.encode()}}})
 
             async def ask(code, path, **options):
                 return await context.request(Message(code=code, uri=f"{base}{path}?RequestingEntity={OWNER}", **options)).response
@@ -74,19 +70,9 @@ class Requests(ClusterTest):
             self.assertEqual((await ask(GET, container)).code, Code.NOT_FOUND)
             await context.shutdown()
 
-        for scheme in ("coap", "coap+tcp"):
+        for scheme, port in (("coap", self.edge.coap), ("coap+tcp", self.edge.coap), ("coaps", self.edge.coaps)):
             with self.subTest(scheme):
-                asyncio.run(run(f"{scheme}://127.0.0.1:{self.edge.coap}"))
-
-    def test_libcoap_sends_and_gets_blocks_although_datagrams_are_lost(self):
-        up, down = self.folder / "up", self.folder / "down"
-        up.write_bytes(os.urandom(70_000))
-        uri = f"coaps://127.0.0.1:{self.edge.coaps}{self.instances}"
-        # Each lost one costs two seconds or more.
-        options = (*LOGIN, "-B", 180, "-l", os.environ.get("LOSS", "9,40"))
-        libcoap(*options, "-m", "post", "-t", OCTETS, "-b", 1024, "-f", up, uri)
-        libcoap(*options, "-o", down, f"{uri}/latest/content")
-        self.assertEqual(down.read_bytes(), up.read_bytes())
+                asyncio.run(run(f"{scheme}://127.0.0.1:{port}"))
 
     def test_a_repeated_post_makes_one_instance_also_at_another_edge(self):
         instances, first = self.container("once"), self.another_edge()
@@ -160,6 +146,16 @@ class Requests(ClusterTest):
         for request, datagrams in zip(requests, received, strict=True):
             self.assertIn(sum(map(len, datagrams)), range(1, 137), (request, datagrams))
 
+    def test_a_source_above_its_rate_gets_silence_and_others_are_answered(self):
+        edge = self.another_edge(settings="limits.source_requests_per_second = 5")
+        loud, quiet = Peer(self, edge.coap, "127.0.0.8"), Peer(self, edge.coap, "127.0.0.9")
+        self.store(self.instances, "short")
+        target = f"{self.instances}/latest/content?RequestingEntity={OWNER}"
+        for _ in range(100):
+            loud.send(message(GET, target))
+        self.assertEqual(quiet.exchange(message(GET, target)).code, Code.CONTENT)
+        self.assertIn(len(loud.datagrams(2)), range(1, 50))
+
     def test_bad_input_gets_its_answer_or_silence(self):
         peer = Peer(self, self.edge.coap)
         target = f"{self.instances}?RequestingEntity={OWNER}"
@@ -180,23 +176,6 @@ class Requests(ClusterTest):
                 noisy.send(bytes(dice.randrange(256) if dice.random() < 0.1 else octet for octet in whole))
                 noisy.send(b"\x16\xfe\xfd" + dice.randbytes(length))
         self.assertIn('appId="meter"', libcoap(*LOGIN, f"coaps://127.0.0.1:{self.edge.coaps}{OWNER}"))
-
-    def test_onem2m_has_its_options(self):
-        def ask(code, target, body=None, kind=None):
-            request = message(code, target, json.dumps(body).encode() if body else b"", accept=JSON, content_format=body and JSON)
-            for number, text in ((279, b"Csensor"), (283, os.urandom(4).hex().encode()), (271, b"3")):
-                request.opt.add_option(OpaqueOption(number, text))
-            if kind:
-                request.opt.add_option(UintOption(267, kind))
-            response = peer.exchange(request)
-            return response.code, int.from_bytes(response.opt.get_option(307)[0].encode()), response.payload
-
-        peer = Peer(self, self.edge.coap)
-        self.assertEqual(ask(POST, "/cse-in", {"m2m:ae": {"rn": "sensor", "api": "Nsensor", "rr": False, "srv": ["3"]}}, 2)[:2], (Code.CREATED, 2001))
-        self.assertEqual(ask(POST, "/cse-in/sensor", {"m2m:cnt": {"rn": "data"}}, 3)[:2], (Code.CREATED, 2001))
-        self.assertEqual(ask(POST, "/cse-in/sensor/data", {"m2m:cin": {"con": "21.5"}}, 4)[:2], (Code.CREATED, 2001))
-        self.assertEqual(json.loads(ask(GET, "/cse-in/sensor/data/la")[2])["m2m:cin"]["con"], "21.5")
-        self.assertEqual(ask(GET, "/cse-in/sensor/other")[:2], (Code.NOT_FOUND, 4004))
 
     def test_notifies_and_retargeted_requests_reach_a_server_of_libcoap(self):
         port = free_port()
@@ -219,45 +198,3 @@ class Requests(ClusterTest):
         self.assertEqual(peer.exchange(by_proxy).payload, b"on")
         elsewhere = message(GET, "?RequestingEntity=lamp", proxy_uri="coap://other.invalid/x")
         self.assertEqual(peer.exchange(elsewhere).code, Code.PROXYING_NOT_SUPPORTED)
-
-
-class Observation(ClusterTest):
-    def test_libcoap_gets_each_new_instance_over_all_transports(self):
-        instances = self.container("meter")
-        self.store(instances, "first")
-        plain = f"127.0.0.1:{self.edge.coap}{instances}/latest/content?RequestingEntity=meter"
-        ways = [(f"coap://{plain}",), (f"coap+tcp://{plain}",), (*LOGIN, f"coaps://127.0.0.1:{self.edge.coaps}{instances}/latest/content")]
-        files = [self.folder / f"observer-{number}" for number in range(len(ways))]
-        for way, file in zip(ways, files, strict=True):
-            observer = subprocess.Popen(["coap-client-openssl", "-s", "60", "-w", "-o", file, *way])
-            self.addCleanup(observer.wait)
-            self.addCleanup(observer.kill)
-        values = ["first", "second", "x" * 3_000, "last"]
-        for count, value in enumerate(values, 1):
-            if count > 1:
-                self.store(instances, value)
-            for file in files:
-                wait_for(f"{count} in {file}", lambda: file.exists() and file.read_text().split() == values[:count])  # noqa: B023
-
-    def test_an_observation_goes_on_when_its_edge_dies_and_ends_by_a_reset(self):
-        instances, first = self.container("watcher"), self.another_edge()
-        peer = Peer(self, first.coap)
-        request = message(GET, f"{instances}/latest/content?RequestingEntity=watcher", observe=0)
-        self.assertIsNotNone(peer.exchange(request).opt.observe)
-        self.store(instances, "0")
-        self.assertEqual(peer.receive().payload, b"0")
-        first.kill()
-        for number in range(1, 6):
-            self.store(instances, str(number))
-        values = []
-        while values[-1:] != [b"5"]:
-            notification = peer.receive(60)
-            self.assertEqual(notification.token, request.token)
-            values.append(notification.payload)
-        # One whose acknowledgement died with the edge comes again.
-        self.assertEqual([value for value in values if value != b"0"], [b"1", b"2", b"3", b"4", b"5"])
-
-        self.assertIn("subscriptions/", self.text_at(f"{instances}/subscriptions"))
-        self.store(instances, "6")
-        peer.send(reply(Message.decode(peer.udp.recv(2048)), mtype=RST))
-        wait_for("no subscription", lambda: "subscriptions/" not in self.text_at(f"{instances}/subscriptions"))

@@ -1,95 +1,20 @@
-"""Devices of LwM2M: Wakaama, and mocks with the habits of others."""
+"""Mocks of LwM2M devices, with the habits of real ones."""
 
 import functools
 import http.server
 import json
 import os
-import subprocess
 import threading
 import time
 
-from aiocoap import DELETE, POST, PUT, Code
-from cluster import ClusterTest, wait_for
+from aiocoap import DELETE, GET, POST, PUT, Code
+from cluster import wait_for
 from device import SENML_JSON, Device
-from wire import Nat, Peer, message
+from managed import PARAMETER, DeviceTest
+from wire import Peer, message
 
-PARAMETER = "{urn:banyan:oma-dm}"
-
-
-class DeviceTest(ClusterTest):
-    def show(self, name, original):
-        """Has an object of the device shown; returns the path of its mgmtObj."""
-        self.ask(201, "POST", f"/m2m/scls/{name}/mgmtObjs", {"mgmtObj": {"id": "object", "moID": "urn:oma:lwm2m", "originalMO": original}})
-        return f"/m2m/scls/{name}/mgmtObjs/object"
-
-    def execute(self, name, command, **arguments):
-        """Returns the path of the execInstance."""
-        path = f"/m2m/scls/{name}/mgmtObjs/{command}"
-        self.wait_for_text(path, "cmdType")
-        body = {"execReqArgs": {"execReqArg": [{"name": key, "value": value} for key, value in arguments.items()]}}
-        return self.location(202, f"{path}/execEnable", body)
-
-    def wait_for_success(self, execution):
-        self.wait_for_text(execution, "FINISHED")
-        self.assertRegex(self.text_at(execution), r'"faultCode"[^}]*"0"')
-
-    def wait_for_temperature(self, name, value, seconds=30):
-        self.wait_for_text(f"/m2m/scls/{name}/containers/temperature/contentInstances/latest/content", str(value), seconds)
-
-
-class Wakaama(DeviceTest):
-    def start(self, name, port, *login, **environment):
-        self.output = self.folder / f"{name}.txt"
-        with self.output.open("w") as output:
-            command = ["node", "wakaama.js", name, str(port), *login]
-            self.client = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=output, stderr=output, env=os.environ | environment)
-        self.addCleanup(self.client.communicate, timeout=30)
-
-    def measure(self, value):
-        self.client.stdin.write(f"{value}\n".encode())
-        self.client.stdin.flush()
-
-    def add(self, name):
-        account = json.loads(self.ctl("device", "add", name, "--protocol", "lwm2m", "-o", "json"))
-        return account["user"], account["password"]
-
-    def test_it_is_read_written_executed_and_observed_over_dtls_behind_a_nat(self):
-        edge = self.another_edge(is_open=False)
-        nat = Nat(self, edge.coaps)
-        self.start("secure", nat.port, *self.add("secure"))
-        self.wait_for_text("/m2m/scls/secure/mgmtObjs/deviceInfo", "manufacturer")
-        self.wait_for_temperature("secure", 21.5)
-        nat.change_port()
-        self.measure(22.5)
-        self.wait_for_temperature("secure", 22.5)
-        sensor = self.show("secure", "./3303/0")
-        self.wait_for_text(sensor, "hall")
-        self.ask(200, "PUT", sensor, {"mgmtObj": {f"{PARAMETER}r5750": "cellar"}})
-        wait_for("the write", lambda: "updated /3303/0/5750" in self.output.read_text())
-        self.wait_for_success(self.execute("secure", "execute", resource="/3303/0/5605"))
-        wait_for("the execution", lambda: "executed /3303/0/5605" in self.output.read_text())
-        self.assertIn("secure", self.ctl("device", "show", "secure"))
-        self.assertEqual(edge.sessions(), 1)
-        self.ctl("device", "remove", "secure")
-        wait_for("the end of the session", lambda: edge.sessions() == 0)
-
-    def test_it_is_bootstrapped(self):
-        self.start("new", self.edge.coaps, *self.add("new"), BOOTSTRAP="1")
-        self.wait_for_temperature("new", 21.5, 60)
-        self.assertIn("a device was bootstrapped", self.edge.log.read_text())
-
-    def test_it_survives_the_death_of_its_edge(self):
-        first = self.another_edge()
-        balancer = Nat(self, first.coap)
-        self.start("survivor", balancer.port)
-        self.wait_for_temperature("survivor", 21.5)
-        first.kill()
-        balancer.target = self.edge.coap
-        self.measure(30.5)
-        execution = self.execute("survivor", "execute", resource="/3303/0/5605")
-        # With its next update.
-        self.wait_for_temperature("survivor", 30.5, 90)
-        self.wait_for_success(execution)
+# The time for which a command waits for its device; hours by hand.
+SLEEP_SECONDS = int(os.environ.get("SLEEP_SECONDS", "1"))
 
 
 class Mocks(DeviceTest):
@@ -112,7 +37,7 @@ class Mocks(DeviceTest):
         time.sleep(1.5)
         device.is_awake = False
         execution = self.execute("sleeper", "reboot")
-        time.sleep(1)
+        time.sleep(SLEEP_SECONDS)
         self.assertIn("INITIATED", self.text_at(execution))
         device.move()
         device.server = ("127.0.0.1", self.another_edge().coap)
@@ -148,6 +73,25 @@ class Mocks(DeviceTest):
         self.wait_for_success(self.execute("puller", "download", url="coap://files.invalid/2.0"))
         self.assertIn((PUT, "/5/0/1", b"coap://files.invalid/2.0"), device.requests)
         self.assertEqual(device.requests.count((POST, "/5/0/2", b"")), 1)
+
+    def test_an_update_fails_with_the_step_that_the_device_refuses(self):
+        device = self.device("stubborn")
+        device.values["/5/0/5"] = 5
+        device.refusals = {(PUT, "/5/0/1"), (PUT, "/5/0/0")}
+        self.wait_for_text(self.execute("stubborn", "download", url="coap://files.invalid/2.0"), "an earlier update cannot be cleared")
+        self.assertNotIn((PUT, "/5/0/1", b"coap://files.invalid/2.0"), device.requests)
+
+        device.values["/5/0/5"], device.refusals, device.is_downloading = 0, set(), True
+        execution = self.execute("stubborn", "download", url="coap://files.invalid/2.0")
+        wait_for("the order", lambda: device.values["/5/0/3"] == 1)
+        device.refusals = {(GET, "/5/0"), (GET, "/5/0/3")}
+        device.update()
+        wait_for("a warning", lambda: "the device refuses GET /5/0/3" in self.edge.log.read_text())
+        self.assertIn("STARTED", self.text_at(execution))
+        # It is read resource by resource.
+        device.refusals = {(GET, "/5/0")}
+        device.change("/5/0/3", 2)
+        self.wait_for_success(execution)
 
     def test_a_campaign_reaches_each_device_once(self):
         devices = [self.device(f"member-{number}") for number in range(3)]

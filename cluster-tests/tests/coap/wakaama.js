@@ -27,6 +27,14 @@ const sensor = {
   5750: { type: "STRING", value: "hall", acl: "RW" },
   5605: { type: "FUNCTION", acl: "E" },
 };
+// The package leaves the object Firmware Update to its user.
+const firmware = {
+  1: { type: "STRING", value: "", acl: "RW" },
+  2: { type: "FUNCTION", acl: "E" },
+  3: { type: "INTEGER", value: 0, acl: "RW" },
+  5: { type: "INTEGER", value: 0, acl: "RW" },
+  9: { type: "INTEGER", value: 0, acl: "R" },
+};
 const client = new Client({
   clientName: name,
   clientPort: "0",
@@ -37,9 +45,20 @@ const client = new Client({
   lifetimeSec: 60,
   useIPv4: true,
   hideSensitiveInfo: true,
-  objects: JSON.stringify({ 3303: { 0: sensor } }),
+  objects: JSON.stringify({ 5: { 0: firmware }, 3303: { 0: sensor } }),
 });
 client.on("clientStateChanged", console.log).on("object-event", (event) => console.log(event.eventType, event.uri));
+let url;
+client.on("object-event", async ({ eventType, uri, value }) => {
+  if (eventType === "updated" && uri === "/5/0/1" && value.value) {
+    url = value.value;
+    await client.objectStore.write("/5/0/3", 2);
+  } else if (eventType === "executed" && uri === "/5/0/2") {
+    console.log("installed", url);
+    await client.objectStore.write("/5/0/5", 1);
+    await client.objectStore.write("/5/0/3", 0);
+  }
+});
 createInterface({ input: process.stdin })
   .on("line", (line) => client.objectStore.write("/3303/0/5700", Number(line)))
   .on("close", () => process.kill(process.pid, "SIGINT"));

@@ -150,5 +150,24 @@ def zones(cluster):
     cluster.kubectl("delete", "namespace", "zones")
 
 
+def coap(cluster):
+    """a device comes by DTLS through the Service for UDP, also after its edges were replaced"""
+    key = "edge.config.coap.keys[0]"
+    cluster.install("upgrade", f"--set=edge.coap.enabled=true,{key}.identity=meter,{key}.key=sesame,{key}.entity=/m2m/applications/meter")
+
+    def address():
+        return cluster.get("service", "banyan-edge-coap")["status"]["loadBalancer"].get("ingress", [{}])[0].get("ip")
+
+    def ask(path, *options):
+        command = ["coap-client-openssl", "-B", "5", "-u", "meter", "-k", "sesame", *options, f"coaps://{address()}/m2m/applications{path}"]
+        return subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False).stdout
+
+    cluster.until("the Service has an address", address)
+    cluster.until("a second registration is refused", lambda: "STATUS_CONFLICT" in ask("", "-m", "post", "-e", '{"application": {"appId": "meter"}}'))
+    cluster.kubectl("rollout", "restart", "deployment/banyan-edge")
+    cluster.roll_out()
+    cluster.until("the application is read", lambda: 'appId="meter"' in ask("/meter"))
+
+
 EACH_TIME = ("upgrade", "cut-off")
-BY_NAME = ("refusal", "drain", "lost-volume", "certificates", "autoscaling", "restore", "zones")
+BY_NAME = ("refusal", "drain", "lost-volume", "certificates", "autoscaling", "restore", "zones", "coap")

@@ -287,7 +287,7 @@ impl Metrics {
     pub(crate) fn connections(&self) -> u64 {
         let connections =
             self.listeners.lock().iter().map(|listener| listener.connections.get()).sum::<i64>();
-        connections.max(0).unsigned_abs()
+        (connections + self.coap.sessions.get()).max(0).unsigned_abs()
     }
 
     /// Writes all metrics except readiness.

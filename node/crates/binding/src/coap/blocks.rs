@@ -15,6 +15,8 @@ use tokio::time::Instant;
 const TRANSFERS_MAX: NonZeroUsize = NonZeroUsize::new(10_000).expect("more than 0");
 /// Time for which a transfer waits for its next block: all repetitions of a message take 93 s.
 const KEPT_FOR: Duration = Duration::from_secs(100);
+/// Room for options beside a block of 1,024 octets: with its header and that of DTLS a message has at most 1,152 (RFC 7252 4.6).
+const OPTION_BYTES_MAX: usize = 48;
 
 /// The value of a Block1 or Block2 option.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -45,7 +47,8 @@ impl Block {
     }
 
     /// Returns this block of an answer; `has_more` does not count.
-    pub fn cut(self, answer: &Message) -> Message {
+    pub fn cut(mut self, answer: &Message) -> Message {
+        self.size = fitting_size(self.size, answer);
         let length = answer.payload.len();
         if self.offset == 0 && length <= self.size {
             return answer.clone();
@@ -120,7 +123,7 @@ impl Blocks {
     /// Returns the message that begins the answer to a request, or the block that it asks for, and keeps the rest.
     pub fn answer(&self, key: u64, request: &Message, mut answer: Message, size: usize) -> Message {
         let block = wanted_block(request, size).unwrap_or(Block { offset: 0, size, has_more: false });
-        if answer.payload.len() > block.size && answer.code.is_success() {
+        if answer.payload.len() > fitting_size(block.size, &answer) && answer.code.is_success() {
             if answer.value(option::ETAG).is_none() {
                 answer.add(option::ETAG, entity_tag(&answer.payload));
             }
@@ -182,6 +185,14 @@ impl Blocks {
         reply.set_number(option::SIZE1, u32::try_from(self.body_bytes_max).unwrap_or(u32::MAX));
         reply
     }
+}
+
+/// Returns `size`, or less if such a block does not fit beside the options of its message.
+pub(super) fn fitting_size(size: usize, message: &Message) -> usize {
+    // Each block may get an ETag, which must not change its size.
+    let options = message.options().filter(|(number, _)| *number != option::ETAG);
+    let option_bytes: usize = options.map(|(_, value)| value.len() + 2).sum();
+    if option_bytes > OPTION_BYTES_MAX { size.min(512) } else { size }
 }
 
 /// Returns the block that a request asks for, in a size of at most `size`.
@@ -246,6 +257,21 @@ mod tests {
         tokio::time::advance(2 * KEPT_FOR).await;
         blocks.sweep();
         assert!(matches!(other_peer(), Step::Reply(reply) if reply.code == Code::CONTINUE));
+    }
+
+    #[test]
+    fn a_block_leaves_room_for_long_options() {
+        for (location_bytes, length, size) in [(10, 2_000, 1_024), (100, 2_000, 512), (100, 1_000, 512)] {
+            let blocks = Blocks::new(Budget::new(1 << 20), 64);
+            let mut answer = Message::diagnostic(Code::CREATED, "x".repeat(length));
+            answer.add(option::LOCATION_PATH, "y".repeat(location_bytes));
+            let mut request = Message::new(Code::POST);
+            assert_eq!(blocks.answer(1, &request, answer, 1_024).payload.len(), size);
+            Block { offset: size, size, has_more: false }.write(option::BLOCK2, &mut request);
+            assert!(
+                matches!(blocks.receive(1, &request, 1_024), Step::Reply(reply) if reply.code == Code::CREATED)
+            );
+        }
     }
 
     #[test]

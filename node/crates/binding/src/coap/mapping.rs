@@ -24,8 +24,9 @@ pub(super) const REQUESTING_ENTITY: &str = "RequestingEntity";
 pub(super) const ETSI_HEADERS: &str = "x-etsi-";
 
 /// The options of oneM2M (TS-0008 6.2.2.4) that are texts, with their headers. nCube has the last two, of an old draft.
-pub(super) const TEXT_OPTIONS: [(u16, &str); 12] = [
+pub(super) const TEXT_OPTIONS: [(u16, &str); 13] = [
     (259, "x-m2m-ot"),
+    (263, "x-m2m-rtu"),
     (271, "x-m2m-rvi"),
     (279, "x-m2m-origin"),
     (283, "x-m2m-ri"),
@@ -108,8 +109,19 @@ pub fn to_http(message: &Message) -> Result<Request<Bytes>, Message> {
         }
         "/".clone_into(&mut target);
     }
+    let is_onem2m = fields.iter().any(|(name, _)| name == "x-m2m-ri");
     for parameter in &parameters {
         match parameter.split_once('=') {
+            // Non-blocking requests are all POST (TS-0008 6.2.1).
+            Some(("op", operation)) if is_onem2m && message.code == Code::POST => {
+                *request.method_mut() = match operation {
+                    "1" | "5" => Method::POST,
+                    "2" => Method::GET,
+                    "3" => Method::PUT,
+                    "4" => Method::DELETE,
+                    _ => return Err(bad("op: is no operation from 1 to 5".to_owned())),
+                };
+            }
             Some((name, value)) => match header_of(name, value) {
                 Some(field) => fields.push(field),
                 None => query.push(format!("{}={}", percent::encode(name), percent::encode(value))),

@@ -1,6 +1,6 @@
 //! Requests of ours whose payload or answer takes several blocks (RFC 7959).
 
-use super::{Block, Code, Link, LinkError, Message, option};
+use super::{Block, Code, Link, LinkError, Message, blocks::fitting_size, option};
 use bytes::{Bytes, BytesMut};
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ impl Link {
         payload: &Bytes,
         limits: TransferLimits,
     ) -> Result<Message, LinkError> {
-        let mut size = limits.block_bytes;
+        let mut size = fitting_size(limits.block_bytes, request);
         let mut offset = 0;
         loop {
             let end = payload.len().min(offset + size);

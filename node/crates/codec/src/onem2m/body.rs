@@ -230,10 +230,10 @@ impl Dialect<'_> {
             return Err(Refusal::attribute("api", "has to begin with N, or with R if it is registered"));
         }
         if application.get("poa").is_some() {
-            let is_http = |uri: &&String| {
+            let is_called = |uri: &&String| {
                 !uri.starts_with('/') && event::is_served(uri) && !uri.contains(char::is_whitespace)
             };
-            let first = extra::texts(application, "poa").iter().find(is_http);
+            let first = extra::texts(application, "poa").iter().find(is_called);
             application.set("aPoC", first.map_or(Value::Empty, |uri| Value::Text(uri.clone())));
         }
         Ok(())

@@ -1,6 +1,7 @@
 //! The registration of a device, and its updates (LwM2M 1.1 Core 6.2).
 
 use super::ResourcePath;
+use std::collections::HashSet;
 
 /// Limit of objects and instances in a registration.
 const OBJECTS_MAX: usize = 2_000;
@@ -84,10 +85,13 @@ impl Registration {
         let path =
             |(target, _): (&str, &str)| ResourcePath::parse(target.strip_prefix(root).unwrap_or(target));
         let objects = links().filter_map(path).filter(|path| matches!(path.ids().len(), 1 | 2));
-        let objects: Vec<ResourcePath> = objects.take(OBJECTS_MAX + 1).collect();
+        let mut objects: Vec<ResourcePath> = objects.take(OBJECTS_MAX + 1).collect();
         if objects.len() > OBJECTS_MAX {
             return Err(RegistrationError::TooManyObjects);
         }
+        // Wakaama names some twice.
+        let mut named = HashSet::new();
+        objects.retain(|path| named.insert(path.clone()));
         self.objects = objects;
         root.clone_into(&mut self.root);
         Ok(())

@@ -91,7 +91,7 @@ fn registrations_are_read_as_devices_write_them() {
     }
     for (links, root, objects) in [
         (r#"</>;rt="oma.lwm2m";ct=110,</1>;ver=1.1,</1/0>,</10>;ver="1.1""#, "", "/1 /1/0 /10"),
-        ("</2>,</3/0>,</>;ct=11543;hb", "", "/2 /3/0"),
+        ("</2>,</3/0>,</3/0>,</>;ct=11543;hb", "", "/2 /3/0"),
         (r#"</lw>;rt="oma.lwm2m", </lw/3/0>"#, "/lw", "/3/0"),
     ] {
         let registration = register("ep=a&lt=60", links).unwrap();

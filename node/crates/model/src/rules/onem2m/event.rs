@@ -30,7 +30,7 @@ pub fn queue(path: &Path, subscription: &Representation, target: &str) -> Path {
     path.parent().unwrap_or_default().child(format!("{name}/{digest:016x}"))
 }
 
-/// Returns those of the targets under a name that are sent to: URLs of HTTP, and applications. Others are only kept.
+/// Returns those of the targets under a name that are sent to: URLs of HTTP and CoAP, and applications. Others are only kept.
 pub fn targets<'a>(subscription: &'a Representation, name: &str) -> impl Iterator<Item = &'a str> {
     extra::references(subscription, name)
         .iter()
@@ -40,9 +40,10 @@ pub fn targets<'a>(subscription: &'a Representation, name: &str) -> impl Iterato
 
 /// Returns true if notifications can be sent to a target.
 pub fn is_served(target: &str) -> bool {
-    let is_http =
-        |uri: Uri<'_>| ["http", "https"].iter().any(|scheme| uri.scheme.eq_ignore_ascii_case(scheme));
-    target.starts_with('/') || Uri::parse(target).is_some_and(is_http)
+    let is_called = |uri: Uri<'_>| {
+        uri.scheme == "coap" || ["http", "https"].iter().any(|scheme| uri.scheme.eq_ignore_ascii_case(scheme))
+    };
+    target.starts_with('/') || Uri::parse(target).is_some_and(is_called)
 }
 
 /// Returns true if a subscription asks for events of this kind.

@@ -12,7 +12,7 @@ use banyan_management::{
     cwmp::{Command, CommandEnd, CommandKind, Fault},
     edit::Outcome,
     lwm2m::{
-        ResourcePath, Value,
+        Entry, ResourcePath, Value,
         firmware::{self, Progress},
         objects,
     },
@@ -20,6 +20,7 @@ use banyan_management::{
 use banyan_program::error_chain::with_causes;
 use bytes::Bytes;
 use std::time::Duration;
+use tracing::warn;
 
 /// Limit for a package that goes through the edge.
 const PACKAGE_BYTES_MAX: usize = 16 << 20;
@@ -84,7 +85,7 @@ impl Session<'_> {
         let Some(url) = argument(command, "url") else {
             return Ok(Some(Err(invalid("url: missing".to_owned()))));
         };
-        let entries = match self.read(&update(&[])).await? {
+        let entries = match self.read_update().await? {
             Ok(entries) => entries,
             Err(fault) => return Ok(Some(Err(fault))),
         };
@@ -99,9 +100,14 @@ impl Session<'_> {
             (1, Value::Text(url.to_owned()))
         };
         let version = self.firmware_version().await?;
-        // An empty URI ends an earlier attempt, whose blocks and result would be taken for those of this one.
-        if [3, 5].iter().any(|resource| objects::integer(&entries, *resource) != Some(0)) {
-            drop(self.write(&update(&[1]), &Value::Text(String::new())).await?);
+        // The blocks and the result of an earlier attempt would be taken for those of this one.
+        if [3, 5].iter().any(|resource| objects::integer(&entries, *resource).is_some_and(|value| value != 0))
+            && let Err(Fault { code, text }) = self.clear_update().await?
+        {
+            return Ok(Some(Err(Fault {
+                code,
+                text: format!("an earlier update cannot be cleared: {text}"),
+            })));
         }
         self.observe(&update(&[3]), None).await?;
         if !self.record_start(&command.key, &version).await? {
@@ -110,21 +116,58 @@ impl Session<'_> {
         if let Err(fault) = self.write(&update(&[resource]), &value).await? {
             return Ok(Some(Err(fault)));
         }
-        self.advance_update(false).await
+        self.advance_update(command, false).await
+    }
+
+    /// Reads the object; resource by resource if the device refuses the whole.
+    async fn read_update(&mut self) -> Reply<Vec<Entry>> {
+        if let Ok(entries) = self.read(&update(&[])).await? {
+            return Ok(Ok(entries));
+        }
+        let mut entries = Vec::new();
+        for (resource, is_needed) in [(3, true), (5, true), (8, false), (9, false)] {
+            match self.read(&update(&[resource])).await? {
+                Ok(values) => entries.extend(values),
+                Err(fault) if is_needed => return Ok(Err(fault)),
+                Err(_) => {}
+            }
+        }
+        Ok(Ok(entries))
+    }
+
+    /// Ends an update by an empty URI, or by an empty package if the device takes no URI.
+    async fn clear_update(&mut self) -> Reply<Message> {
+        match self.write(&update(&[1]), &Value::Text(String::new())).await? {
+            Ok(response) => Ok(Ok(response)),
+            Err(_) => self.write(&update(&[0]), &Value::Opaque(vec![0])).await,
+        }
     }
 
     async fn follow_update(&mut self, command: &Command) -> Result<End, SessionError> {
         if command.is_cancelled {
-            let result = self.write(&update(&[1]), &Value::Text(String::new())).await?;
+            let result = self.clear_update().await?;
             return Ok(Some(result.and_then(|_| Err(invalid("cancelled".to_owned())))));
         }
         let before = command.send_record.as_ref().map_or("", |record| &record.software);
         let version = self.firmware_version().await?;
-        self.advance_update(!before.is_empty() && !version.is_empty() && version != before).await
+        self.advance_update(command, !before.is_empty() && !version.is_empty() && version != before).await
     }
 
-    async fn advance_update(&mut self, has_new_version: bool) -> Result<End, SessionError> {
-        let entries = self.read(&update(&[])).await?.unwrap_or_default();
+    async fn advance_update(
+        &mut self,
+        command: &Command,
+        has_new_version: bool,
+    ) -> Result<End, SessionError> {
+        let entries = match self.read_update().await? {
+            Ok(entries) => entries,
+            Err(_) if has_new_version => return Ok(Some(Ok(()))),
+            // A device that installs may refuse for a while.
+            Err(Fault { code, text }) => {
+                warn!(device = %self.device.path, code, why = text, "the state of a firmware update cannot be read");
+                return Ok(is_overdue(command)
+                    .then(|| Err(Fault { code, text: format!("outcome unknown: {text}") })));
+            }
+        };
         Ok(match firmware::progress(&entries, has_new_version) {
             Progress::Running => None,
             Progress::Downloaded => {
@@ -186,9 +229,12 @@ fn argument<'a>(command: &'a Command, wanted: &str) -> Option<&'a str> {
     value.filter(|value| !value.is_empty())
 }
 
-fn overdue(command: &Command) -> End {
+fn is_overdue(command: &Command) -> bool {
     let minutes = argument(command, "minutes").and_then(|minutes| minutes.parse().ok()).unwrap_or(MINUTES);
-    let is_overdue = now().saturating_sub(command.send_record.as_ref()?.at) / 60 >= minutes;
+    command.send_record.as_ref().is_some_and(|record| now().saturating_sub(record.at) / 60 >= minutes)
+}
+
+fn overdue(command: &Command) -> End {
     let text = "outcome unknown: the device did not report it in time".to_owned();
-    is_overdue.then(|| Err(Fault { code: "9002".to_owned(), text }))
+    is_overdue(command).then(|| Err(Fault { code: "9002".to_owned(), text }))
 }

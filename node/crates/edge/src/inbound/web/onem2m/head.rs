@@ -13,6 +13,8 @@ use std::time::Duration;
 pub(super) const ORIGINATOR: HeaderName = HeaderName::from_static("x-m2m-origin");
 pub(super) const REQUEST_ID: HeaderName = HeaderName::from_static("x-m2m-ri");
 pub(super) const RELEASE: HeaderName = HeaderName::from_static("x-m2m-rvi");
+/// Follows the CSE-ID in the request identifier of a notification.
+const NOTIFICATION: &str = ".notify.";
 
 /// The parameters of a request as they were sent. A non-blocking request stores them, so no field may be renamed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -65,13 +67,20 @@ impl Head {
             Method::DELETE => Operation::Delete,
             _ => return Err(Answer::refusal(Code::NOT_ALLOWED, "oneM2M has GET, POST, PUT and DELETE")),
         };
+        let request_id = owned("x-m2m-ri")?;
+        // CoAP has no Via.
+        if operation == Operation::Notify
+            && request_id.as_deref().is_some_and(|id| is_notification_id(id, names))
+        {
+            return Err(Answer::wrong("X-M2M-RI: a notification of this CSE has come back to it"));
+        }
         let targets = text(headers, "x-m2m-rtu")?.into_iter().flat_map(|targets| targets.split('&'));
         Ok(Head {
             operation,
             to: address(parts.uri.path()),
             query: parts.uri.query().unwrap_or_default().to_owned(),
             from: owned("x-m2m-origin")?.unwrap_or_default(),
-            request_id: owned("x-m2m-ri")?,
+            request_id,
             release: owned("x-m2m-rvi")?,
             number: number.filter(|_| operation == Operation::Create),
             name: owned("x-m2m-nm")?,
@@ -85,6 +94,15 @@ impl Head {
 /// Returns the `Via` of this CSE's notifications.
 pub(super) fn via(names: &CseNames) -> String {
     format!("1.1 {}", names.id)
+}
+
+/// Returns a new request identifier for a notification of this CSE.
+pub(super) fn notification_id(names: &CseNames) -> String {
+    format!("{}{NOTIFICATION}{:016x}", names.id, rand::random::<u64>())
+}
+
+fn is_notification_id(id: &str, names: &CseNames) -> bool {
+    id.strip_prefix(&names.id).is_some_and(|rest| rest.starts_with(NOTIFICATION))
 }
 
 /// Returns the text of a header; `None` if it is missing or empty.

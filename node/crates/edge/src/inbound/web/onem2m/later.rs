@@ -126,7 +126,10 @@ impl Call {
         if targets.iter().all(|target| event::is_served(target)) {
             Ok(targets)
         } else {
-            Err(Answer::refusal(Code::NOT_IMPLEMENTED, "X-M2M-RTU: notifications are JSON over HTTP"))
+            Err(Answer::refusal(
+                Code::NOT_IMPLEMENTED,
+                "X-M2M-RTU: notifications are JSON over HTTP or coap://",
+            ))
         }
     }
 

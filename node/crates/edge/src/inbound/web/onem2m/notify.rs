@@ -147,7 +147,7 @@ impl Cse {
             return self.enqueue(&channel, &id::resource_id(&application), notification).await;
         }
         let mut delivery = unreached(format!(
-            "{} has no poa with HTTP, and no pollingChannel",
+            "{} has no poa with HTTP or coap://, and no pollingChannel",
             id::resource_id(&application)
         ));
         for (at, url) in points.iter().enumerate() {
@@ -172,7 +172,7 @@ impl Cse {
             .header(header::CONTENT_TYPE, "application/json")
             .header(header::VIA, head::via(&self.names))
             .header(ORIGINATOR, &notification.from)
-            .header(REQUEST_ID, rand::random::<u64>())
+            .header(REQUEST_ID, head::notification_id(&self.names))
             .header(RELEASE, notification.release());
         if let Some(category) = notification.category {
             request = request.header("x-m2m-ec", category);

@@ -58,14 +58,14 @@ impl Call {
             if !self.parameters.is_old || event::is_served(url) {
                 return Err(Answer::refusal(
                     Code::NOT_IMPLEMENTED,
-                    format!("{attribute}: notifications are JSON over HTTP"),
+                    format!("{attribute}: notifications are JSON over HTTP or coap://"),
                 ));
             }
             // Devices that subscribe at each start send nothing at all if that is refused.
             let scheme = url.split(':').next();
             warn!(
                 originator = self.originator.id,
-                scheme, "a target of notifications is kept, but gets none: it is not HTTP"
+                scheme, "a target of notifications is kept, but gets none: it is neither HTTP nor coap://"
             );
         } else if let Some(why) = self.cse.contacts.never_calls(url) {
             return Err(Answer::wrong(format!("{attribute}: {why}")));

@@ -1,0 +1,26 @@
+"""What an application does with a device of LwM2M."""
+
+from cluster import ClusterTest
+
+PARAMETER = "{urn:banyan:oma-dm}"
+
+
+class DeviceTest(ClusterTest):
+    def show(self, name, original):
+        """Has an object of the device shown; returns the path of its mgmtObj."""
+        self.ask(201, "POST", f"/m2m/scls/{name}/mgmtObjs", {"mgmtObj": {"id": "object", "moID": "urn:oma:lwm2m", "originalMO": original}})
+        return f"/m2m/scls/{name}/mgmtObjs/object"
+
+    def execute(self, name, command, **arguments):
+        """Returns the path of the execInstance."""
+        path = f"/m2m/scls/{name}/mgmtObjs/{command}"
+        self.wait_for_text(path, "cmdType")
+        body = {"execReqArgs": {"execReqArg": [{"name": key, "value": value} for key, value in arguments.items()]}}
+        return self.location(202, f"{path}/execEnable", body)
+
+    def wait_for_success(self, execution):
+        self.wait_for_text(execution, "FINISHED")
+        self.assertRegex(self.text_at(execution), r'"faultCode"[^}]*"0"')
+
+    def wait_for_temperature(self, name, value, seconds=30):
+        self.wait_for_text(f"/m2m/scls/{name}/containers/temperature/contentInstances/latest/content", str(value), seconds)

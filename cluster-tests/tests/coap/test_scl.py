@@ -1,0 +1,57 @@
+"""An SCL that comes to DTLS with the key of a service connection that it has made over TLS."""
+
+import json
+import os
+import re
+import subprocess
+
+from aiocoap import GET, POST, Code, Message
+from cluster import ClusterTest, free_port, wait_for
+from wire import message
+
+NODE, ROOT_KEY = "0f" * 16, "a5" * 32
+JSON = 50
+
+
+class Scl(ClusterTest):
+    def connect(self, port, identity, key, *options):
+        command = ["openssl", "s_client", "-connect", f"127.0.0.1:{port}", "-psk_identity", identity, "-psk", key, "-ign_eof", *options]
+        client = self.enterContext(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, bufsize=0))
+        self.addCleanup(client.kill)
+        os.set_blocking(client.stdout.fileno(), False)
+        return client
+
+    def service_connection(self, port):
+        """Returns the identity and the key."""
+        export = ("-keymatexport", "EXPORTER-ETSI-TC-M2M-Connection", "-keymatexportlen", "32")
+        client = self.connect(port, f"kmr/{NODE}/1@mas.example.com", ROOT_KEY, *export)
+        client.stdin.write(b"POST /m2m/connection HTTP/1.1\r\nHost: nscl\r\nContent-Length: 0\r\n\r\n")
+        output = bytearray()
+        wait_for("the connection", lambda: output.extend(client.stdout.read() or b"") or b"</m2m:connectionParamSet>" in output)
+        number, index, key = (re.search(before + rb"(\w+)", output)[1].decode() for before in (b"ConnectionId>", b"KmcIndex>", b"Keying material: "))
+        return f"kmc/{int(number):016x}/{index}@nscl.example.com", key
+
+    def test_it_registers_and_its_session_ends_with_its_root_key(self):
+        plain, sealed, transfer_key = (self.folder / name for name in ("plain", "sealed", "transfer"))
+        plain.write_text(json.dumps({"node": NODE, "index": 1, "kmr": ROOT_KEY, "scl_id": "gw"}))
+        transfer_key.write_text("3c" * 32)
+        self.ctl("keys", "seal", plain, sealed, "--transfer-key", transfer_key)
+        self.ctl("keys", "import", sealed, "--transfer-key", transfer_key)
+        port = free_port()
+        edge = self.another_edge(is_open=False, settings=f'mid.listen_psk = "127.0.0.1:{port}"')
+        client = self.connect(edge.coaps, *self.service_connection(port), "-dtls1_2", "-quiet")
+
+        def exchange(request):
+            client.stdin.write(request.encode())
+            while (response := Message.decode(wait_for("a response", client.stdout.read))).token != request.token:
+                pass
+            return response
+
+        scl = {"scl": {"sclId": "gw", "link": "http://gw.invalid/m2m", "mgmtProtocolType": "OMA_DM", "sclType": "GSCL"}}
+        response = exchange(message(POST, "/m2m/scls", json.dumps(scl).encode(), content_format=JSON))
+        self.assertEqual(response.code, Code.CREATED, response.payload)
+        self.assertIn(b"gw.invalid", exchange(message(GET, "/m2m/scls/gw/link")).payload)
+        self.assertEqual(exchange(message(GET, "/m2m/scls/gw?RequestingEntity=/m2m")).code, Code.FORBIDDEN)
+        self.assertEqual(edge.sessions(), 1)
+        self.ctl("keys", "revoke", NODE)
+        wait_for("the end of the session", lambda: edge.sessions() == 0)
