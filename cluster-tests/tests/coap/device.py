@@ -25,6 +25,7 @@ class Device:
         self.is_awake = self.is_on = True
         # Methods and paths that it refuses, and whether a download stays unfinished.
         self.refusals, self.is_downloading = set(), False
+        self.refuses_large_blocks = False
         self.move()
         thread = threading.Thread(target=self.run)
         thread.start()
@@ -113,6 +114,9 @@ class Device:
 
     def take_block(self, request):
         block = request.opt.block1
+        if self.refuses_large_blocks and block.size_exponent > self.block_exponent:
+            self.send(reply(request, Code.REQUEST_ENTITY_TOO_LARGE, block1=(0, False, self.block_exponent)))
+            return
         self.package = self.package[: block.start] + request.payload
         acknowledged = (block.block_number, block.more, min(block.size_exponent, self.block_exponent))
         self.send(reply(request, Code.CONTINUE if block.more else Code.CHANGED, block1=acknowledged))

@@ -22,9 +22,10 @@ from cluster import (
     libcoap,
     wait_for,
 )
-from wire import Peer, message
+from wire import Nat, Peer, message
 
 JSON, OCTETS = 50, 42
+DTLS_ALERT = 21
 
 
 class Requests(ClusterTest):
@@ -87,6 +88,32 @@ class Requests(ClusterTest):
         # The token may be used again.
         request.mid = (request.mid + 1) % 65_536
         self.assertEqual((peer.exchange(request).code, self.count(instances)), (Code.CREATED, 2))
+
+    def test_devices_that_begin_with_the_same_id_and_no_token_are_told_apart(self):
+        instances = self.container("clockless")
+        one, other = Peer(self, self.edge.coap), Peer(self, self.edge.coap)
+        for peer, value in ((one, b"1"), (other, b"1"), (one, b"2")):
+            request = message(POST, f"{instances}?RequestingEntity=clockless", value)
+            request.mid, request.token = 0, b""
+            self.assertEqual(peer.exchange(request).code, Code.CREATED)
+        self.assertEqual(self.count(instances), 3)
+
+    def test_a_client_hello_gets_one_short_answer(self):
+        hello = bytes.fromhex("16feff0000000000000000 0036 0100002a0000 00000000002a fefd" + "5a" * 32 + "00 00 0002c0a8 0100")
+        peer = Peer(self, self.edge.coaps)
+        peer.send(hello)
+        (answer,) = peer.datagrams(4)
+        # HelloVerifyRequest, in a record of DTLS 1.2, as old tinydtls needs it.
+        self.assertEqual((answer[:3].hex(), answer[13]), ("16fefd", 3))
+        self.assertLessEqual(len(answer), len(hello))
+
+    def test_a_device_that_has_lost_power_shakes_hands_again_from_its_port(self):
+        edge = self.another_edge(is_open=False)
+        # The old session is never closed.
+        nat = Nat(self, edge.coaps, lambda is_from_client, octets: is_from_client and octets[0] == DTLS_ALERT)
+        for _ in range(2):
+            self.assertIn('appId="meter"', libcoap(*LOGIN, "-B", 20, f"coaps://127.0.0.1:{nat.port}{OWNER}"))
+        wait_for("two lost alerts, and one session", lambda: (nat.losses, edge.sessions()) == (2, 1))
 
     def test_a_wrong_key_and_an_unknown_identity_look_the_same(self):
         def attempt(identity, key):
@@ -167,6 +194,10 @@ class Requests(ClusterTest):
         self.assertEqual(peer.exchange(huge).code, Code.REQUEST_ENTITY_TOO_LARGE)
         peer.send(b"\x48\x01\x12\x34\x00")
         self.assertEqual([Message.decode(octets).mtype for octets in peer.datagrams(1)], [RST])
+
+        # The reserved code 0.30, as Shelly sends it.
+        peer.send(b"\x50\x1e\x12\x35")
+        self.assertEqual(peer.datagrams(1), [])
 
         dice, whole = random.Random(1), message(GET, target, block2=(0, False, 2)).encode()
         for port in (self.edge.coap, self.edge.coaps):

@@ -21,7 +21,7 @@ class Impatient(aiocoap.TransportTuning):
 def every_fifth_of_the_client():
     """The share of libcoap's own `-l 20%`, without its chance: libcoap 4.3.1 ends a download after 93 s, and a loss costs 2 to 3 s."""
     numbers = itertools.count(1)
-    return lambda is_from_client: is_from_client and next(numbers) % 5 == 0
+    return lambda is_from_client, _: is_from_client and next(numbers) % 5 == 0
 
 
 class Loss(ClusterTest):
@@ -47,7 +47,7 @@ class Loss(ClusterTest):
 
     def test_aiocoap_with_random_losses_both_ways(self):
         instances, dice = self.container("lossy"), random.Random(1)
-        radio = Nat(self, self.edge.coap, lambda _: dice.random() < 0.2)
+        radio = Nat(self, self.edge.coap, lambda *_: dice.random() < 0.2)
 
         async def run():
             context = await aiocoap.Context.create_client_context()

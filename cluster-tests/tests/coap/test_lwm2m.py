@@ -59,6 +59,21 @@ class Mocks(DeviceTest):
         self.assertRegex(table, r"2023-11-14T22:13:20.*40.*%RH\s+2023-11-14T22:14:20.*41")
         self.assertEqual(device.exchange(message(POST, "/dp", b"[{", content_format=SENML_JSON)).code, Code.BAD_REQUEST)
 
+    def test_a_long_name_gets_a_location_that_zephyr_takes(self):
+        device = Device(self, "urn:imei:" + "1234567890" * 4, self.edge.coap)
+        self.assertEqual(device.register(), Code.CREATED)
+        self.assertRegex(device.location, r"^rd/[^/]{1,32}$")
+        self.assertEqual(device.update(), Code.CHANGED)
+
+    def test_a_written_lifetime_changes_the_registration(self):
+        device = self.device("brief")
+        device.values["/1/0/1"] = 86_400
+        server = self.show("brief", "./1/0")
+        device.update()
+        self.wait_for_text(server, "86400")
+        self.ask(200, "PUT", server, {"mgmtObj": {f"{PARAMETER}r1": "3600"}})
+        self.wait_for_text("/m2m/scls/brief/mgmtObjs/registration", 'lifetime":"3600"')
+
     def test_instances_are_created_and_deleted(self):
         device = self.device("lamps")
         lamps = self.show("lamps", "./3311")
@@ -107,10 +122,11 @@ class Mocks(DeviceTest):
         files = self.enterContext(http.server.HTTPServer(("127.0.0.1", 0), handler))
         threading.Thread(target=files.serve_forever).start()
         self.addCleanup(files.shutdown)
-        device = self.device("pushed", block_exponent=2)
-        device.values["/5/0/9"] = 1
-        self.wait_for_success(self.execute("pushed", "download", url=f"http://127.0.0.1:{files.server_port}/package"))
-        self.assertEqual(device.package, package)
+        for name, refuses_large_blocks in (("pushed", False), ("picky", True)):
+            device = self.device(name, block_exponent=2)
+            device.values["/5/0/9"], device.refuses_large_blocks = 1, refuses_large_blocks
+            self.wait_for_success(self.execute(name, "download", url=f"http://127.0.0.1:{files.server_port}/package"))
+            self.assertEqual(device.package, package)
 
     def test_a_registration_with_10000_objects_is_refused(self):
         objects = ",".join(f"</3303/{number}>" for number in range(10_000)).encode()

@@ -35,7 +35,8 @@ class Wakaama(DeviceTest):
         self.measure(22.5)
         self.wait_for_temperature("secure", 22.5)
         sensor = self.show("secure", "./3303/0")
-        self.wait_for_text(sensor, "hall")
+        # With its next update.
+        self.wait_for_text(sensor, "hall", 90)
         self.ask(200, "PUT", sensor, {"mgmtObj": {f"{PARAMETER}r5750": "cellar"}})
         wait_for("the write", lambda: "updated /3303/0/5750" in self.output.read_text())
         self.wait_for_success(self.execute("secure", "execute", resource="/3303/0/5605"))

@@ -67,9 +67,9 @@ class Peer:
 
 
 class Nat:
-    """Passes the datagrams of one client on to `target`, from a port that can change. `loses(is_from_client)` says which are lost."""
+    """Passes the datagrams of one client on to `target`, from a port that can change. `loses(is_from_client, octets)` says which are lost."""
 
-    def __init__(self, test, target, loses=lambda _: False):
+    def __init__(self, test, target, loses=lambda *_: False):
         self.target = target
         self.loses, self.losses = loses, 0
         self.sockets = [test.enterContext(udp_socket()) for _ in range(3)]
@@ -89,7 +89,7 @@ class Nat:
         while self.is_open:
             for ready in select.select([self.inside, self.outside], [], [], 0.05)[0]:
                 octets, source = ready.recvfrom(4096)
-                if self.loses(ready is self.inside):
+                if self.loses(ready is self.inside, octets):
                     self.losses += 1
                 elif ready is self.inside:
                     client = source
