@@ -139,10 +139,11 @@ def settings_schema(program):
             at = at["properties"].setdefault(table, {"type": "object", "additionalProperties": False, "properties": {}})
         # The sections of a node are compared with the code, which knows no null: node/tests/settings.rs.
         at["properties"][key] = schema if program == "node" and tables else nullable(schema)
-    if program == "edge":
-        # A table that may stand more than once.
-        mid = root["properties"]["mid"]["properties"]
-        mid["nodes"] = {"type": "array", "items": mid["nodes"]}
+    # Tables that may stand more than once.
+    for section, name in set(re.findall(r"\[\[(\w+)\.(\w+)\]\]", CONFIGURATION.read_text())):
+        tables = root["properties"].get(section, {}).get("properties", {})
+        if name in tables:
+            tables[name] = {"type": "array", "items": tables[name]}
     return root
 
 

@@ -82,6 +82,14 @@ def test_notes_name_what_is_left_out():
     assert "Left out" not in render.files({})["banyan/templates/NOTES.txt"]
 
 
+def test_tables_that_an_older_edge_does_not_know_are_left_out():
+    values = {"edge": {"config": {"coap": {"plain": [{"source": "10.0.0.7", "entity": "lamp"}]}}}}
+    assert "[[coap.plain]]" in render.render(values)["ConfigMap/banyan-edge"]["data"]["edge.toml"]
+    values["edge"]["image"] = {"tag": "0.2.0"}
+    assert "coap" not in render.render(values)["ConfigMap/banyan-edge"]["data"]["edge.toml"]
+    assert "does not know it: coap.plain\n" in render.files(values)["banyan/templates/NOTES.txt"]
+
+
 @pytest.mark.parametrize("node, wait", [
     ({}, 30000),
     # Release 0.1.0 took these, from 24 s on.

@@ -19,7 +19,15 @@
 {{- $path := first $words | splitList "." -}}
 {{- $key := last $path -}}
 {{- $table := $.settings -}}
-{{- range initial $path }}{{ $table = default dict (get $table .) }}{{ end -}}
+{{- range initial $path -}}
+{{- if kindIs "slice" (get $table .) -}}
+{{- /* Tables that stand more than once came with all their keys. */ -}}
+{{- $key = . -}}
+{{- $name = initial $path | join "." -}}
+{{- else -}}
+{{- $table = default dict (get $table .) -}}
+{{- end -}}
+{{- end -}}
 {{- if and (hasKey $table $key) (or (eq (len $words) 1) (eq (get $table $key | toString) (last $words))) -}}
 {{- $names = append $names $name -}}
 {{- if eq (len $words) 1 }}{{ $_ := unset $table $key }}{{ end -}}

@@ -91,6 +91,15 @@ data:
     listen_dtls = "0.0.0.0:5684"
     resources = "/etc/banyan/config/lwm2m.csv"
 
+    [[coap.keys]]
+    entity = "/m2m/applications/meter"
+    identity = "meter"
+    key = "sesame"
+
+    [[coap.plain]]
+    entity = "/m2m/applications/lamp"
+    source = "10.0.0.7"
+
     [console]
     people = "/etc/banyan/console/people.toml"
     read_only = true
@@ -131,6 +140,10 @@ data:
     listen = "0.0.0.0:1883"
     listen_tls = "0.0.0.0:8883"
     proxy_protocol = true
+
+    [[mqtt.topics]]
+    from = "tele/+/SENSOR"
+    to = "+"
 
     [node_tls]
     ca = "/etc/banyan/tls/ca.crt"
@@ -412,7 +425,7 @@ spec:
   template:
     metadata:
       annotations:
-        checksum/config: ed0f29963ede24e745ee0f4075bfc78120830b12ee625ad03b8124e3608fc367
+        checksum/config: bbec46d1f37d01e5becda82271d28187d0c16dedb9c2ba1f188a2261134b7370
       labels:
         app.kubernetes.io/component: edge
         app.kubernetes.io/instance: banyan

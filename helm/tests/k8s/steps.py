@@ -156,7 +156,7 @@ def coap(cluster):
     cluster.install("upgrade", f"--set=edge.coap.enabled=true,{key}.identity=meter,{key}.key=sesame,{key}.entity=/m2m/applications/meter")
 
     def address():
-        return cluster.get("service", "banyan-edge-coap")["status"]["loadBalancer"].get("ingress", [{}])[0].get("ip")
+        return cluster.get("service", "banyan-coap")["status"]["loadBalancer"].get("ingress", [{}])[0].get("ip")
 
     def ask(path, *options):
         command = ["coap-client-openssl", "-B", "5", "-u", "meter", "-k", "sesame", *options, f"coaps://{address()}/m2m/applications{path}"]

@@ -71,6 +71,11 @@ edge:
   console: {secret: people, readOnly: true}
   trustedRoots: roots
   config:
+    coap:
+      keys: [{identity: meter, key: sesame, entity: /m2m/applications/meter}]
+      plain: [{source: 10.0.0.7, entity: /m2m/applications/lamp}]
+    mqtt:
+      topics: [{from: tele/+/SENSOR, to: "+"}]
     mid:
       nodes:
         - {serial: "0a", node: 000102030405060708090a0b0c0d0e0f}
