@@ -1,6 +1,7 @@
 //! Finds the slot at which a shard can be cut into halves, by the amount of data or load in its slots.
 
 use crate::path::Slot;
+use std::sync::{Arc, OnceLock};
 
 /// Number of parts in which the slots of a shard are counted.
 const PARTS: usize = 1_024;
@@ -10,14 +11,22 @@ const PARTS: usize = 1_024;
 pub struct SlotHistogram {
     first: Slot,
     last: Slot,
+    /// Shared with its copies, so that a look at an idle shard neither copies nor computes anything.
+    counts: Arc<Counts>,
+}
+
+#[derive(Clone, Debug)]
+struct Counts {
     parts: Vec<u64>,
     total: u64,
+    middle: OnceLock<(Slot, u32)>,
 }
 
 impl SlotHistogram {
     /// Creates an empty histogram for a shard with these slots.
     pub fn new(first: Slot, last: Slot) -> SlotHistogram {
-        SlotHistogram { first, last, parts: vec![0; PARTS], total: 0 }
+        let counts = Counts { parts: vec![0; PARTS], total: 0, middle: OnceLock::new() };
+        SlotHistogram { first, last, counts: Arc::new(counts) }
     }
 
     /// Returns true if the histogram is for these slots.
@@ -29,29 +38,41 @@ impl SlotHistogram {
     pub fn add(&mut self, slot: Slot, amount: u64) {
         if self.first <= slot && slot <= self.last {
             let at = u128::from(slot.0 - self.first.0) * PARTS as u128 / self.width();
-            self.parts[usize::try_from(at).unwrap_or(PARTS).min(PARTS - 1)] += amount;
-            self.total += amount;
+            let counts = self.counts_mut();
+            counts.parts[usize::try_from(at).unwrap_or(PARTS).min(PARTS - 1)] += amount;
+            counts.total += amount;
         }
     }
 
     /// Halves all counts, so that older values weigh less.
     pub fn fade(&mut self) {
-        self.parts.iter_mut().for_each(|part| *part /= 2);
-        self.total = self.parts.iter().sum();
+        let counts = self.counts_mut();
+        counts.parts.iter_mut().for_each(|part| *part /= 2);
+        counts.total = counts.parts.iter().sum();
     }
 
     /// Returns the sum of all counts.
     pub fn total(&self) -> u64 {
-        self.total
+        self.counts.total
     }
 
     /// Returns the slot that best divides the total into halves, and the percentage below it. If the shard has at least
     /// two slots, there are slots on both sides.
     pub fn middle(&self) -> (Slot, u32) {
+        *self.counts.middle.get_or_init(|| self.find_middle())
+    }
+
+    fn counts_mut(&mut self) -> &mut Counts {
+        let counts = Arc::make_mut(&mut self.counts);
+        counts.middle.take();
+        counts
+    }
+
+    fn find_middle(&self) -> (Slot, u32) {
         let total = u128::from(self.total());
         let mut below = 0;
         let mut best = None::<((u128, usize), usize, u128)>;
-        for (at, part) in self.parts.iter().enumerate().take(PARTS - 1) {
+        for (at, part) in self.counts.parts.iter().enumerate().take(PARTS - 1) {
             below += u128::from(*part);
             let off = (2 * below).abs_diff(total);
             let cut = at + 1;
@@ -94,8 +115,10 @@ mod tests {
     #[test]
     fn what_stands_in_one_slot_is_not_halved_and_says_so() {
         let mut one = SlotHistogram::new(Slot(0), Slot(u64::MAX));
+        assert_eq!(one.middle().1, 50);
+        let before = one.clone();
         one.add(Slot(7), 1_000);
-        assert_eq!(one.middle().1, 100);
+        assert_eq!((before.middle().1, one.middle().1), (50, 100));
     }
 
     #[test]
