@@ -99,11 +99,11 @@ pub(crate) fn attention(of: &Cluster) -> String {
     }
     let awaited = awaited(of);
     if !awaited.is_empty() {
-        let (named, others) = awaited.split_at(awaited.len().min(NAMED_MAX));
+        let (first, others) = awaited.split_at(awaited.len().min(NAMED_MAX));
         let others = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
         text.push_str(&format!(
             "attention groups without a leader miss these members: {}{others}\n",
-            named.join(", ")
+            first.join(", ")
         ));
     }
     let clocks = wrong_clocks(of).map(|(member, offset_ms)| {

@@ -90,8 +90,8 @@ impl Registration {
             return Err(RegistrationError::TooManyObjects);
         }
         // Wakaama names some twice.
-        let mut named = HashSet::new();
-        objects.retain(|path| named.insert(path.clone()));
+        let mut paths = HashSet::new();
+        objects.retain(|path| paths.insert(path.clone()));
         self.objects = objects;
         root.clone_into(&mut self.root);
         Ok(())

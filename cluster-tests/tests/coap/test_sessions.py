@@ -1,4 +1,4 @@
-"""An SCL that comes to DTLS with the key of a service connection that it has made over TLS."""
+"""Sessions of DTLS with OpenSSL's client: that of an SCL, with the key of its service connection, and their ends."""
 
 import json
 import os
@@ -6,14 +6,14 @@ import re
 import subprocess
 
 from aiocoap import GET, POST, Code, Message
-from cluster import ClusterTest, free_port, wait_for
+from cluster import IDENTITY, KEY, ClusterTest, free_port, wait_for
 from wire import message
 
 NODE, ROOT_KEY = "0f" * 16, "a5" * 32
 JSON = 50
 
 
-class Scl(ClusterTest):
+class Sessions(ClusterTest):
     def connect(self, port, identity, key, *options):
         command = ["openssl", "s_client", "-connect", f"127.0.0.1:{port}", "-psk_identity", identity, "-psk", key, "-ign_eof", *options]
         client = self.enterContext(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, bufsize=0))
@@ -31,7 +31,7 @@ class Scl(ClusterTest):
         number, index, key = (re.search(before + rb"(\w+)", output)[1].decode() for before in (b"ConnectionId>", b"KmcIndex>", b"Keying material: "))
         return f"kmc/{int(number):016x}/{index}@nscl.example.com", key
 
-    def test_it_registers_and_its_session_ends_with_its_root_key(self):
+    def test_an_scl_registers_and_its_session_ends_with_its_root_key(self):
         plain, sealed, transfer_key = (self.folder / name for name in ("plain", "sealed", "transfer"))
         plain.write_text(json.dumps({"node": NODE, "index": 1, "kmr": ROOT_KEY, "scl_id": "gw"}))
         transfer_key.write_text("3c" * 32)
@@ -55,3 +55,10 @@ class Scl(ClusterTest):
         self.assertEqual(edge.sessions(), 1)
         self.ctl("keys", "revoke", NODE)
         wait_for("the end of the session", lambda: edge.sessions() == 0)
+
+    def test_an_edge_that_is_stopped_ends_its_sessions(self):
+        edge = self.another_edge()
+        client = self.connect(edge.coaps, IDENTITY, KEY.encode().hex(), "-dtls1_2", "-quiet")
+        wait_for("the session", lambda: edge.sessions() == 1)
+        edge.process.terminate()
+        self.assertEqual(client.wait(30), 0)
