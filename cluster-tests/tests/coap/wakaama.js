@@ -2,6 +2,7 @@
 // Prints what the server does to it. Each line of its input is a new temperature.
 const { EventEmitter } = require("node:events");
 const { createInterface } = require("node:readline");
+const { setTimeout: pause } = require("node:timers/promises");
 const [name, port, identity, key] = process.argv.slice(2);
 
 let Client;
@@ -48,12 +49,16 @@ const client = new Client({
   objects: JSON.stringify({ 5: { 0: firmware }, 3303: { 0: sensor } }),
 });
 client.on("clientStateChanged", console.log).on("object-event", (event) => console.log(event.eventType, event.uri));
+// Download and installation take time. A change during the server's next Read makes the package refuse that, and notify nothing.
+const STEP_MS = 2000;
 let url;
 client.on("object-event", async ({ eventType, uri, value }) => {
   if (eventType === "updated" && uri === "/5/0/1" && value.value) {
     url = value.value;
+    await pause(STEP_MS);
     await client.objectStore.write("/5/0/3", 2);
   } else if (eventType === "executed" && uri === "/5/0/2") {
+    await pause(STEP_MS);
     console.log("installed", url);
     await client.objectStore.write("/5/0/5", 1);
     await client.objectStore.write("/5/0/3", 0);
