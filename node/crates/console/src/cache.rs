@@ -37,8 +37,8 @@ impl<T: Send + Sync + 'static> Cache<T> {
         if let Some(entry) = latest.as_ref().filter(is_fresh) {
             return entry.clone();
         }
-        let outdated = latest.as_ref().and_then(Shared::peek).map(|(answer, _)| Arc::clone(answer));
-        let entry = ask(outdated)
+        let last_answer = latest.as_ref().and_then(Shared::peek).map(|(answer, _)| Arc::clone(answer));
+        let entry = ask(last_answer)
             .map(|(answer, lifetime)| (Arc::new(answer), Instant::now() + lifetime))
             .boxed()
             .shared();

@@ -106,14 +106,10 @@ pub(crate) fn attention(of: &Cluster) -> String {
             first.join(", ")
         ));
     }
-    let clocks = wrong_clocks(of).map(|(member, offset_ms)| {
-        let (by, way) = clock_difference(offset_ms);
-        format!("the clock of {} is {by} {way} the others", member.address)
-    });
     let not_ready = of.members.iter().filter_map(|member| {
         Some(format!("{} is not ready: {}", member.address, member.not_ready.as_ref()?))
     });
-    text + &first_problems(clocks, "more clocks are wrong")
+    text + &first_problems(clock_problems(of), "more clocks are wrong")
         + &first_problems(not_ready, "more members are not ready")
 }
 
@@ -137,12 +133,20 @@ fn awaited(of: &Cluster) -> Vec<&str> {
 }
 
 /// Returns the members with a wrong clock, and by how many milliseconds it is ahead.
-pub(crate) fn wrong_clocks(of: &Cluster) -> impl Iterator<Item = (&Member, i64)> {
+fn wrong_clocks(of: &Cluster) -> impl Iterator<Item = (&Member, i64)> {
     of.members.iter().filter_map(|member| Some((member, member.clock_offset_ms?)))
 }
 
+/// Returns a sentence for each member with a wrong clock.
+pub(crate) fn clock_problems(of: &Cluster) -> impl Iterator<Item = String> {
+    wrong_clocks(of).map(|(member, offset_ms)| {
+        let (by, way) = clock_difference(offset_ms);
+        format!("the clock of {} is {by} {way} the others", member.address)
+    })
+}
+
 /// Returns a difference of clocks in words: `24h`, `ahead of`.
-pub(crate) fn clock_difference(offset_ms: i64) -> (String, &'static str) {
+fn clock_difference(offset_ms: i64) -> (String, &'static str) {
     let way = if offset_ms > 0 { "ahead of" } else { "behind" };
     // A day is measured as a few milliseconds less.
     (span(Duration::from_secs((offset_ms.unsigned_abs() + 500) / 1_000)), way)

@@ -260,7 +260,7 @@ async fn without_an_scl_there_is_no_answer() {
     let address = unused.local_addr().expect("bound");
     drop(unused);
     let printer = || Printer::new(Box::new(io::sink()), false);
-    let played = perform(
+    let result = perform(
         &format!("http://{address}/m2m"),
         None,
         DevicePorts::default(),
@@ -268,12 +268,12 @@ async fn without_an_scl_there_is_no_answer() {
         TimeLimits::default(),
     )
     .await;
-    assert!(matches!(played, Err(DemoError::NoAnswer { .. })), "{played:?}");
+    assert!(matches!(result, Err(DemoError::NoAnswer { .. })), "{result:?}");
     for wrong in
         ["", "127.0.0.1:8080/m2m", "ftp://host/m2m", "https://host/m2m", "http://host/", "http://host/m2m?x"]
     {
-        let played = perform(wrong, None, DevicePorts::default(), printer(), TimeLimits::default()).await;
-        assert!(matches!(played, Err(DemoError::Address { .. })), "{wrong}: {played:?}");
+        let result = perform(wrong, None, DevicePorts::default(), printer(), TimeLimits::default()).await;
+        assert!(matches!(result, Err(DemoError::Address { .. })), "{wrong}: {result:?}");
     }
 }
 

@@ -9,7 +9,7 @@ use super::{
     answers::{ClusterAnswers, MemberAnswers, of},
     table::{Table, figure, span},
 };
-use crate::status::{Cluster, Group, clock_difference, wrong_clocks};
+use crate::status::{Cluster, Group, clock_problems};
 use banyan_client::cluster;
 use banyan_model::Timestamp;
 use banyan_proto::v1::{GroupStatus, NodeInfo, NodeStatus};
@@ -192,11 +192,7 @@ impl SnapshotSource<'_> {
             1..=NAMED_MAX => Some(format!("no leader: {}", leaderless.join(", "))),
             count => Some(format!("{count} groups have no leader")),
         };
-        let clocks = wrong_clocks(&self.cluster).map(|(member, offset_ms)| {
-            let (by, way) = clock_difference(offset_ms);
-            format!("the clock of {} is {by} {way} the others", member.address)
-        });
-        leaderless.into_iter().chain(silent).chain(not_ready).chain(clocks).collect()
+        leaderless.into_iter().chain(silent).chain(not_ready).chain(clock_problems(&self.cluster)).collect()
     }
 }
 
