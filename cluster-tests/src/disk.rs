@@ -26,6 +26,7 @@ const WRITES_FAILED: u64 = 6;
 const SYNCS_DELAYED: u64 = 7;
 const CLOCK_AHEAD_S: u64 = 8;
 const KEEPS: u64 = 9;
+const SYNCS_SPARED: u64 = 10;
 const FOLDER_AT: u64 = 512;
 const SIZE: u64 = 4096;
 
@@ -131,6 +132,12 @@ impl Disk {
         self.put(SYNC_ERRNO, failure.errno());
     }
 
+    /// Lets `spared` syncs succeed, and the one after them fail.
+    pub fn fail_sync_after(&self, failure: Failure, spared: u64) {
+        self.put(SYNCS_SPARED, spared);
+        self.fail_syncs(failure, 1);
+    }
+
     /// Lets the next `count` writes fail, or all of them with `u64::MAX`; they write nothing.
     pub fn fail_writes(&self, failure: Failure, count: u64) {
         self.put(WRITE_FAILS, count);
@@ -144,7 +151,7 @@ impl Disk {
 
     /// Ends all faults; delayed syncs continue.
     pub fn mend(&self) {
-        for place in [SYNC_ERRNO, SYNC_FAILS, WRITE_ERRNO, WRITE_FAILS, SYNC_DELAY_MS] {
+        for place in [SYNC_ERRNO, SYNC_FAILS, SYNCS_SPARED, WRITE_ERRNO, WRITE_FAILS, SYNC_DELAY_MS] {
             self.put(place, 0);
         }
     }
@@ -274,13 +281,15 @@ mod tests {
         disk.fail_syncs(Failure::Device, 1);
         assert!(write(&disk, &outside), "elsewhere nothing fails");
         assert!(!write(&disk, &inside) && write(&disk, &inside), "once");
+        disk.fail_sync_after(Failure::Device, 1);
+        assert_eq!([(); 3].map(|()| write(&disk, &inside)), [true, false, true]);
         disk.fail_writes(Failure::Full, u64::MAX);
         assert!(!write(&disk, &inside) && !write(&disk, &inside), "every time");
         disk.mend();
         disk.delay_syncs(Duration::from_millis(20));
         assert!(write(&disk, &inside));
         let injected = disk.injected();
-        assert_eq!((injected.syncs_failed, injected.syncs_delayed), (1, 1));
+        assert_eq!((injected.syncs_failed, injected.syncs_delayed), (2, 1));
         assert_eq!(injected.writes_failed, 2);
     }
 

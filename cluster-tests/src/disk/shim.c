@@ -22,7 +22,8 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { SYNC_ERRNO, SYNC_FAILS, WRITE_ERRNO, WRITE_FAILS, SYNC_DELAY_MS, SYNCS_FAILED, WRITES_FAILED, SYNCS_DELAYED, CLOCK_AHEAD_S, KEEPS };
+enum { SYNC_ERRNO, SYNC_FAILS, WRITE_ERRNO, WRITE_FAILS, SYNC_DELAY_MS, SYNCS_FAILED, WRITES_FAILED, SYNCS_DELAYED, CLOCK_AHEAD_S, KEEPS,
+       SYNCS_SPARED };
 enum { FOLDER_AT = 512, SIZE = 4096 };
 
 static volatile uint64_t *control;
@@ -51,15 +52,20 @@ static int is_ours(int fd) {
     return long_ > 0 && strncmp(path, folder, long_) == 0;
 }
 
-/* The error that this call ends with, 0: none. Takes one from how often it may fail. */
-static int fails(int fd, int error, int left, int count) {
-    uint64_t wanted = control ? control[error] : 0;
-    if (!wanted || !is_ours(fd)) return 0;
+/* Takes one from a number, unless it is 0; the largest number has no end. */
+static int takes(int left) {
     uint64_t now = __atomic_load_n(&control[left], __ATOMIC_SEQ_CST);
     do {
         if (!now) return 0;
     } while (!__atomic_compare_exchange_n(&control[left], &now, now == UINT64_MAX ? now : now - 1, 0, __ATOMIC_SEQ_CST,
                                           __ATOMIC_SEQ_CST));
+    return 1;
+}
+
+/* The error that this call ends with, 0: none. Takes one from how often it may fail. */
+static int fails(int fd, int error, int left, int count) {
+    uint64_t wanted = control ? control[error] : 0;
+    if (!wanted || !is_ours(fd) || (error == SYNC_ERRNO && takes(SYNCS_SPARED)) || !takes(left)) return 0;
     __atomic_fetch_add(&control[count], 1, __ATOMIC_SEQ_CST);
     return (int)wanted;
 }
@@ -184,6 +190,9 @@ static void *real(const char *name) {
     return found;
 }
 
+/* A disk tries before it gives up, so syncs that began later end first. */
+static const struct timespec UNTIL_FAILURE = {0, 50 * 1000 * 1000};
+
 /* `lasting`: what it returns for is on disk. */
 #define SYNC(name, parameters, arguments, lasting)                                \
     int name parameters {                                                         \
@@ -193,6 +202,7 @@ static void *real(const char *name) {
         delay(fd);                                                                \
         int error = fails(fd, SYNC_ERRNO, SYNC_FAILS, SYNCS_FAILED);              \
         if (error) {                                                              \
+            nanosleep(&UNTIL_FAILURE, NULL);                                      \
             errno = error;                                                        \
             return -1;                                                            \
         }                                                                         \

@@ -13,8 +13,9 @@ use cluster_tests::oracle::{Answer, Write, Writer, Writers, longest_gap, stored_
 use cluster_tests::process::POLL;
 use cluster_tests::repeat::Seed;
 use cluster_tests::small_disk::SmallDisk;
+use tokio::time::sleep;
 
-use crate::support::{alone, application, beside, cluster};
+use crate::support::{alone, application, beside, cluster, waiting};
 
 /// Time limit for a response to a device; the edge repeats the request internally until then.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -109,13 +110,45 @@ fn a_node_whose_disk_fails_leaves_and_the_others_go_on() {
     });
 }
 
+/// A value costs a sync of the log, and a second later some of the state, which sled makes in threads of its own.
+#[test]
+fn whichever_sync_fails_the_node_ends() {
+    const UNTIL_IDLE: Duration = Duration::from_millis(1_500);
+    waiting(Duration::from_secs(180), || async {
+        let config = Config { nodes: 1, edges: 1, shards: 1, disks: true, ..Config::default() };
+        let mut cluster = cluster(config).await;
+        let (device, collection) = application(&cluster, "writer").await;
+        let mut device = device.with_timeout(Duration::from_secs(1));
+        for spared in 0..4 {
+            let before = cluster.disk(0).injected();
+            sleep(UNTIL_IDLE).await;
+            cluster.disk(0).fail_sync_after(Failure::Device, spared);
+            sleep(UNTIL_IDLE / 2).await;
+            loop {
+                // If sled only tidied up, the node learns of the failure at its next write.
+                let has_failed = cluster.disk(0).injected() != before;
+                let reply =
+                    device.request("POST", &collection, &[("content-type", "text/plain")], b"1").await;
+                eprintln!("{spared} syncs are spared: {:?}", reply.map(|reply| reply.status));
+                if has_failed {
+                    break;
+                }
+                sleep(UNTIL_IDLE).await;
+            }
+            ends(&mut cluster, 0);
+            cluster.start_node(0);
+            cluster.wait_node(0).await;
+        }
+    });
+}
+
 #[test]
 fn what_no_disk_takes_is_not_acknowledged() {
     let seed = Seed::of("storage_faults::what_no_disk_takes_is_not_acknowledged");
     beside(Duration::from_secs(120), || async {
         let mut cluster = cluster(Config { disks: true, ..Config::default() }).await;
         let load = Load::start(&cluster, &seed, 3, Duration::from_secs(3)).await;
-        tokio::time::sleep(Duration::from_millis(500)).await;
+        sleep(Duration::from_millis(500)).await;
         let leader = cluster.leader("/m2m/applications/busy0").await;
         for node in 0..cluster.len() {
             cluster.disk(node).fail_syncs(Failure::Device, u64::MAX);
@@ -156,7 +189,7 @@ fn slow_syncs_cost_time_and_nothing_else() {
         // A machine that freezes for a moment causes an election, too, but not each time.
         while elections.len() < 3 && elections.last() != Some(&0) {
             let before = terms(&cluster).await;
-            tokio::time::sleep(Duration::from_secs(4)).await;
+            sleep(Duration::from_secs(4)).await;
             let after = terms(&cluster).await;
             elections.push(before.iter().zip(&after).filter(|(before, after)| before != after).count());
         }
@@ -329,7 +362,7 @@ async fn until(what: &str, condition: impl AsyncFn() -> bool) {
     let until = Instant::now() + PATIENCE;
     while !condition().await {
         assert!(Instant::now() < until, "waited in vain: {what}");
-        tokio::time::sleep(POLL).await;
+        sleep(POLL).await;
     }
 }
 

@@ -1,7 +1,7 @@
 //! The state engine: sled, with additions for surviving power cuts.
 //!
-//! - sled itself has two corrections (decision 52): it syncs each write, and cannot block itself when its file shrinks.
-//!   It also writes a leaf only once for a batch (decision 57).
+//! - sled itself is corrected (decision 52): it syncs each write, passes on each failure of the disk, and cannot block
+//!   itself when its file shrinks. It also writes a leaf only once for a batch (decision 57).
 //! - Anything larger than a quarter of a segment, such as a leaf of 16 values, becomes a file under `blobs/`, which
 //!   sled never syncs and hardly ever frees. Values are therefore cut into pieces of [`CHUNK_BYTES`]. If a blob is
 //!   created all the same (for hundreds of long keys in one inner page), it is synced before the page that refers to
