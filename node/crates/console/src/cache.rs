@@ -5,11 +5,11 @@ use futures_util::{
     future::{BoxFuture, Shared},
 };
 use parking_lot::Mutex;
-use std::{sync::Arc, time::Duration};
+use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
 use tokio::time::Instant;
 
-/// An answer that is on its way, or is there with the time until which it is used.
-type Entry<T> = Shared<BoxFuture<'static, (Arc<T>, Instant)>>;
+/// An answer that is on its way, or is there with the time until which it is used. `None`: the question has panicked.
+type Entry<T> = Shared<BoxFuture<'static, Option<(Arc<T>, Instant)>>>;
 
 pub(crate) struct Cache<T>(Mutex<Option<Entry<T>>>);
 
@@ -25,7 +25,7 @@ impl<T: Send + Sync + 'static> Cache<T> {
     where
         F: Future<Output = (T, Duration)> + Send + 'static,
     {
-        self.entry(ask).await.0
+        self.entry(ask).await.expect("the question does not panic").0
     }
 
     fn entry<F>(&self, ask: impl FnOnce(Option<Arc<T>>) -> F) -> Entry<T>
@@ -33,13 +33,18 @@ impl<T: Send + Sync + 'static> Cache<T> {
         F: Future<Output = (T, Duration)> + Send + 'static,
     {
         let mut latest = self.0.lock();
-        let is_fresh = |entry: &&Entry<T>| entry.peek().is_none_or(|(_, until)| Instant::now() < *until);
+        let is_fresh = |entry: &&Entry<T>| match entry.peek() {
+            None => true,
+            Some(result) => result.as_ref().is_some_and(|(_, until)| Instant::now() < *until),
+        };
         if let Some(entry) = latest.as_ref().filter(is_fresh) {
             return entry.clone();
         }
-        let last_answer = latest.as_ref().and_then(Shared::peek).map(|(answer, _)| Arc::clone(answer));
-        let entry = ask(last_answer)
-            .map(|(answer, lifetime)| (Arc::new(answer), Instant::now() + lifetime))
+        let last_answer =
+            latest.as_ref().and_then(|entry| entry.peek()?.as_ref()).map(|(answer, _)| Arc::clone(answer));
+        let entry = AssertUnwindSafe(ask(last_answer))
+            .catch_unwind()
+            .map(|result| result.ok().map(|(answer, lifetime)| (Arc::new(answer), Instant::now() + lifetime)))
             .boxed()
             .shared();
         // A question goes on when its browser leaves: half of an old answer must not wait for the next one.
@@ -71,5 +76,13 @@ mod tests {
         timeout(SECOND / 2, count()).await.unwrap_err();
         sleep(60 * SECOND).await;
         assert_eq!(*count().await, 3, "the second answer came without anybody who waited for it");
+    }
+
+    #[tokio::test]
+    async fn a_question_is_asked_again_after_a_panic() {
+        let cache = Cache::<u32>::default();
+        let first = cache.get_or_ask(|_| async { panic!("a defect") });
+        AssertUnwindSafe(first).catch_unwind().await.unwrap_err();
+        assert_eq!(*cache.get_or_ask(|_| async { (1, SECOND) }).await, 1);
     }
 }
