@@ -110,8 +110,11 @@ class Edge(Program):
         secrets.write_text(f"{KEYS}\n{'' if is_open else password}")
         super().__init__(folder, "edge", settings, "--credentials", secrets)
 
+    def metric(self, series):
+        return int(re.search(rf"^{re.escape(series)} (\d+)", http(self.admin, "GET", "/metrics")[1].decode(), re.MULTILINE)[1])
+
     def sessions(self):
-        return int(re.search(rb"^banyan_edge_coap_sessions (\d+)", http(self.admin, "GET", "/metrics")[1], re.MULTILINE)[1])
+        return self.metric("banyan_edge_coap_sessions")
 
 
 class ClusterTest(unittest.TestCase):
@@ -132,9 +135,9 @@ class ClusterTest(unittest.TestCase):
             plaintext = true
             keys.kek = "{cls.folder}/kek"
         """
-        node = Program(cls.folder, "node", settings)
-        cls.addClassCleanup(node.kill)
-        node.wait_until_ready()
+        cls.node_program = Program(cls.folder, "node", settings)
+        cls.addClassCleanup(cls.node_program.kill)
+        cls.node_program.wait_until_ready()
         cls.edge = Edge(cls.folder, cls.node, is_open=True)
         cls.addClassCleanup(cls.edge.kill)
         cls.edge.wait_until_ready()

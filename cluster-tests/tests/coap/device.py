@@ -21,7 +21,7 @@ class Device:
         self.values = {"/3/0/0": "Acme", "/3/0/1": "Meter", "/3/0/2": name, "/3/0/3": "1.0", "/3/0/9": 80, "/3/0/20": 0}
         self.values |= {"/5/0/3": 0, "/5/0/5": 0, "/5/0/9": 2, "/6/0/0": 48.5, "/6/0/1": 9.25, "/3303/0/5700": 21.5, "/3303/0/5750": "hall"}
         self.observations, self.requests, self.package = {}, [], b""
-        self.responses = queue.Queue()
+        self.responses, self.acknowledgements = queue.Queue(), []
         self.is_awake = self.is_on = True
         # Methods and paths that it refuses, and whether a download stays unfinished.
         self.refusals, self.is_downloading = set(), False
@@ -52,11 +52,11 @@ class Device:
     def update(self):
         return self.exchange(message(POST, self.location)).code
 
-    def change(self, path, value):
+    def change(self, path, value, mtype=NON):
         self.values[path] = value
         if path in self.observations:
             notification = message(Code.CONTENT, payload=self.senml(path), content_format=SENML_JSON, observe=len(self.requests) + 1)
-            notification.token, notification.mtype = self.observations[path], NON
+            notification.token, notification.mtype = self.observations[path], mtype
             self.send(notification)
 
     def senml(self, path):
@@ -74,6 +74,8 @@ class Device:
                     self.serve(received)
                 elif received.mtype == CON:
                     self.send(reply(received, mtype=RST) if received.code == EMPTY else reply(received))
+                elif received.code == EMPTY:
+                    self.acknowledgements.append(received.mid)
                 if received.code.is_response():
                     self.responses.put(received)
 

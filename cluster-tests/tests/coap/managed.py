@@ -1,11 +1,19 @@
 """What an application does with a device of LwM2M."""
 
+from aiocoap import Code
 from cluster import ClusterTest
+from device import Device
 
 PARAMETER = "{urn:banyan:oma-dm}"
 
 
 class DeviceTest(ClusterTest):
+    def device(self, name, query="", kind=Device, **habits):
+        device = kind(self, name, self.edge.coap, **habits)
+        self.assertEqual(device.register(query), Code.CREATED)
+        self.wait_for_temperature(name, 21.5)
+        return device
+
     def show(self, name, original):
         """Has an object of the device shown; returns the path of its mgmtObj."""
         self.ask(201, "POST", f"/m2m/scls/{name}/mgmtObjs", {"mgmtObj": {"id": "object", "moID": "urn:oma:lwm2m", "originalMO": original}})

@@ -22,7 +22,7 @@ from cluster import (
     libcoap,
     wait_for,
 )
-from wire import Nat, Peer, message
+from wire import CLIENT_HELLO, Nat, Peer, message
 
 JSON, OCTETS = 50, 42
 DTLS_ALERT = 21
@@ -99,13 +99,12 @@ class Requests(ClusterTest):
         self.assertEqual(self.count(instances), 3)
 
     def test_a_client_hello_gets_one_short_answer(self):
-        hello = bytes.fromhex("16feff0000000000000000 0036 0100002a0000 00000000002a fefd" + "5a" * 32 + "00 00 0002c0a8 0100")
         peer = Peer(self, self.edge.coaps)
-        peer.send(hello)
+        peer.send(CLIENT_HELLO)
         (answer,) = peer.datagrams(4)
         # HelloVerifyRequest, in a record of DTLS 1.2, as old tinydtls needs it.
         self.assertEqual((answer[:3].hex(), answer[13]), ("16fefd", 3))
-        self.assertLessEqual(len(answer), len(hello))
+        self.assertLessEqual(len(answer), len(CLIENT_HELLO))
 
     def test_a_device_that_has_lost_power_shakes_hands_again_from_its_port(self):
         edge = self.another_edge(is_open=False)
@@ -189,6 +188,9 @@ class Requests(ClusterTest):
         critical = message(GET, target)
         critical.opt.add_option(OpaqueOption(2_049, b"?"))
         self.assertEqual(peer.exchange(critical).code, Code.BAD_OPTION)
+        elective = message(GET, target)
+        elective.opt.add_option(OpaqueOption(3_332, b"SHSW-1#1#2"))
+        self.assertEqual(peer.exchange(elective).code, Code.CONTENT)
         self.assertEqual(peer.exchange(message(POST, target, b"x" * 16, block1=(5, True, 0))).code, Code.REQUEST_ENTITY_INCOMPLETE)
         huge = message(POST, target, b"x" * 16, block1=(0, True, 0), size1=1 << 30)
         self.assertEqual(peer.exchange(huge).code, Code.REQUEST_ENTITY_TOO_LARGE)

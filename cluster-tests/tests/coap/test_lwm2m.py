@@ -1,4 +1,4 @@
-"""Mocks of LwM2M devices, with the habits of real ones."""
+"""The life of a device of LwM2M, with mocks."""
 
 import functools
 import http.server
@@ -18,12 +18,6 @@ SLEEP_SECONDS = int(os.environ.get("SLEEP_SECONDS", "1"))
 
 
 class Mocks(DeviceTest):
-    def device(self, name, query="", **habits):
-        device = Device(self, name, self.edge.coap, **habits)
-        self.assertEqual(device.register(query), Code.CREATED)
-        self.wait_for_temperature(name, 21.5)
-        return device
-
     def test_a_device_appears_with_its_objects_and_leaves(self):
         device = self.device("meter", block_exponent=0)
         self.wait_for_text("/m2m/scls/meter/mgmtObjs/deviceInfo", '"manufacturer":"Acme"')
@@ -127,6 +121,8 @@ class Mocks(DeviceTest):
             device.values["/5/0/9"], device.refuses_large_blocks = 1, refuses_large_blocks
             self.wait_for_success(self.execute(name, "download", url=f"http://127.0.0.1:{files.server_port}/package"))
             self.assertEqual(device.package, package)
+            # Larger datagrams vanish in some networks.
+            self.assertEqual(max(len(payload) for _, _, payload in device.requests), 512)
 
     def test_a_registration_with_10000_objects_is_refused(self):
         objects = ",".join(f"</3303/{number}>" for number in range(10_000)).encode()

@@ -7,6 +7,8 @@ import threading
 
 from aiocoap import ACK, CON, EMPTY, RST, Message
 
+CLIENT_HELLO = bytes.fromhex("16feff0000000000000000 0036 0100002a0000 00000000002a fefd" + "5a" * 32 + "00 00 0002c0a8 0100")
+
 
 def udp_socket(address="127.0.0.1"):
     udp = socket.socket(type=socket.SOCK_DGRAM)

@@ -17,6 +17,7 @@ edge:
   coap.keys.identity: 0.3.0
   coap.keys.key: 0.3.0
   coap.keys.key_hex: 0.3.0
+  coap.linger_ms: 0.3.0
   coap.listen: 0.3.0
   coap.listen_dtls: 0.3.0
   coap.listen_tcp: 0.3.0

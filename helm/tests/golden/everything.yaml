@@ -87,6 +87,7 @@ data:
     worker_threads = 2
 
     [coap]
+    linger_ms = 15000
     listen = "0.0.0.0:5683"
     listen_dtls = "0.0.0.0:5684"
     resources = "/etc/banyan/config/lwm2m.csv"
@@ -425,7 +426,7 @@ spec:
   template:
     metadata:
       annotations:
-        checksum/config: bbec46d1f37d01e5becda82271d28187d0c16dedb9c2ba1f188a2261134b7370
+        checksum/config: deaa459a157f4bfdd30a2bac73bed04178afe387a603df50e5b071da54ab1ea6
       labels:
         app.kubernetes.io/component: edge
         app.kubernetes.io/instance: banyan

@@ -1,7 +1,10 @@
 """What operators do, and what breaks. The first line of each says it in the report. Each ends when all pods are ready again."""
 
+import contextlib
+import socket
 import subprocess
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from .cluster import CHART
@@ -151,7 +154,7 @@ def zones(cluster):
 
 
 def coap(cluster):
-    """a device comes by DTLS through the Service for UDP, also after its edges were replaced"""
+    """a device comes by DTLS through the Service for UDP, also after its edges were replaced, and never finds its port closed"""
     key = "edge.config.coap.keys[0]"
     cluster.install("upgrade", f"--set=edge.coap.enabled=true,{key}.identity=meter,{key}.key=sesame,{key}.entity=/m2m/applications/meter")
 
@@ -164,8 +167,23 @@ def coap(cluster):
 
     cluster.until("the Service has an address", address)
     cluster.until("a second registration is refused", lambda: "STATUS_CONFLICT" in ask("", "-m", "post", "-e", '{"application": {"appId": "meter"}}'))
-    cluster.kubectl("rollout", "restart", "deployment/banyan-edge")
-    cluster.roll_out()
+    old_edges = cluster.kubectl("get", "pod", "--selector=app.kubernetes.io/component=edge", "--output=name").split()
+
+    def replace_edges():
+        cluster.kubectl("rollout", "restart", "deployment/banyan-edge")
+        cluster.roll_out()
+        cluster.kubectl("wait", "--for=delete", *old_edges, "--timeout=120s")
+
+    with socket.socket(type=socket.SOCK_DGRAM) as udp, ThreadPoolExecutor() as pool:
+        # A connected socket raises ConnectionRefusedError after a closed port.
+        udp.connect((address(), 5684))
+        udp.settimeout(0.05)
+        replacement = pool.submit(replace_edges)
+        while not replacement.done():
+            udp.send(b"\0")
+            with contextlib.suppress(TimeoutError):
+                udp.recv(1)
+        replacement.result()
     cluster.until("the application is read", lambda: 'appId="meter"' in ask("/meter"))
 
 

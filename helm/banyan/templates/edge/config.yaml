@@ -64,7 +64,12 @@
 {{- $_ := set $settings "mqtt" $mqtt -}}
 {{- end -}}
 {{- if dig "coap" "enabled" false $edge -}}
-{{- $coap := dict "listen_dtls" (printf "%s:5684" .Values.listenAddress) -}}
+{{- /* kube-proxy leaves a flow of UDP with its pod until that is not ready. */ -}}
+{{- $seconds := include "banyan.edgeSeconds" . | fromJson -}}
+{{- $probe := default dict $edge.readinessProbe -}}
+{{- $untilUnready := mul (dig "periodSeconds" 10 $probe) (dig "failureThreshold" 3 $probe) -}}
+{{- $linger := min (add $untilUnready 5) (sub $seconds.grace $seconds.preStop | add -2) -}}
+{{- $coap := dict "listen_dtls" (printf "%s:5684" .Values.listenAddress) "linger_ms" (mul $linger 1000) -}}
 {{- if $edge.coap.plaintext -}}
 {{- $_ := set $coap "listen" (printf "%s:5683" .Values.listenAddress) -}}
 {{- $_ := set $settings "plaintext_anywhere" true -}}

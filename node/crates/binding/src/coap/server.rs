@@ -43,6 +43,10 @@ pub trait Service: Send + Sync + 'static {
     /// Answers a complete request. `None`: it cannot be answered now, and its sender shall repeat it.
     fn call<'a>(&'a self, request: Request, link: &'a Link) -> BoxFuture<'a, Option<Answer>>;
 
+    /// Returns true if the sender of a request must get silence when there is no answer. Such a request is never acknowledged ahead of
+    /// its answer: its sender would not repeat it, so only an error could end its wait.
+    fn needs_silence(&self, request: &Message) -> bool;
+
     /// Takes a response for which no request waits. Returns true if it is a notification that was wanted and is stored.
     fn notified<'a>(&'a self, notification: Message, link: &'a Link) -> BoxFuture<'a, bool>;
 }
@@ -266,7 +270,7 @@ impl Server {
             Ok(answer) => answer,
             Err(_) => {
                 // A separate response is repeated, which an unproved source must not cause.
-                is_separate = is_confirmable && link.is_proved();
+                is_separate = is_confirmable && link.is_proved() && !self.service.needs_silence(&request);
                 if is_separate {
                     self.acknowledge(link, &request, hash);
                 }

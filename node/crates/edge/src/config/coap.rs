@@ -37,6 +37,8 @@ pub struct Coap {
     pub sessions_max: usize,
     /// Time for which a device in queue mode listens after its last message. Default 93 s.
     pub awake_ms: u64,
+    /// Time for which the ports for UDP stay open when the edge stops, so that a balancer can lead their devices elsewhere. Default 0.
+    pub linger_ms: u64,
     /// A table of further resources of LwM2M, with their types and the containers that they fill. Default: none.
     pub resources: Option<PathBuf>,
     /// Entities that are known by their address at the plain listeners. Whoever can send from it is taken for them.
@@ -123,6 +125,7 @@ impl Default for Coap {
             block_bytes: 512,
             sessions_max: 20_000,
             awake_ms: 93_000,
+            linger_ms: 0,
             resources: None,
             plain: Vec::new(),
             keys: Vec::new(),

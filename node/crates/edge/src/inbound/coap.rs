@@ -31,7 +31,11 @@ use std::{
     sync::{Arc, OnceLock},
     time::Duration,
 };
-use tokio::{net::UdpSocket, task::JoinSet, time::timeout};
+use tokio::{
+    net::UdpSocket,
+    task::JoinSet,
+    time::{sleep, timeout},
+};
 use tracing::{debug, error, info};
 use tree::Tree;
 
@@ -91,6 +95,21 @@ impl Coap {
     /// Returns the addresses of its ports for UDP, each with the name of its setting.
     pub(crate) fn datagram_addresses(&self) -> Vec<(&'static str, SocketAddr)> {
         self.udp.iter().chain(&self.dtls).map(|port| (port.setting, port.address)).collect()
+    }
+
+    /// Keeps the ports for UDP open after the stop. A balancer sends to them until it learns that the edge is not ready, and some
+    /// devices give up for good at a closed port.
+    fn linger(&self, edge: &EdgeContext, tasks: &mut JoinSet<()>) {
+        let time = millis(edge.config.coap.linger_ms);
+        for port in self.udp.iter().chain(&self.dtls) {
+            let socket = Arc::clone(&port.socket);
+            let stop = edge.stop.clone();
+            tasks.spawn(async move {
+                stop.cancelled().await;
+                sleep(time).await;
+                drop(socket);
+            });
+        }
     }
 }
 
@@ -154,6 +173,7 @@ impl Inbound for Coap {
         if let Some(port) = self.tcp.take() {
             serve_tcp(port, &server, edge, tasks);
         }
+        self.linger(edge, tasks);
         let udp = self.udp.as_ref().map(|port| Arc::clone(&port.socket));
         let drain_timeout = millis(config.drain_timeout_ms);
         let stop = stop.clone();
@@ -233,6 +253,10 @@ impl Service for Door {
             }
             Some(tree.answer(request, link, entity.as_ref()).await)
         })
+    }
+
+    fn needs_silence(&self, request: &Message) -> bool {
+        LwM2m::is_meant(request)
     }
 
     fn notified<'a>(&'a self, notification: Message, link: &'a Link) -> BoxFuture<'a, bool> {
