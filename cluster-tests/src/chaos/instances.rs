@@ -12,7 +12,7 @@ use super::round_context::{RoundContext, SERVES_WITHIN, create, is_running};
 use crate::body;
 use crate::invariant::{eviction, instances, notifications};
 use crate::oracle::{Answer, Writer, Writers, stored, stored_within};
-use crate::subscriber::Subscriber;
+use crate::subscriber::{Notification, Subscriber};
 
 const WRITERS: u64 = 2;
 /// Pause between two writes of a writer: at the end, one response returns all instances of a round.
@@ -94,20 +94,23 @@ impl Instances {
             run.report.count("look at few", tally);
         }
         let mut device = run.cluster.device(&self.application);
-        let stored = stored_within(&mut device, &self.collection, SERVES_WITHIN).await;
-        let last = stored.last().cloned();
-        let path = format!("/{}", self.name);
-        let received = subscriber.wait(&path, NOTIFIED_WITHIN, |all| {
-            let mut deliveries =
-                all.iter().rev().filter(|notify| (200..300).contains(&notify.response_status));
-            last.as_ref().is_none_or(|last| deliveries.any(|notify| notify.contents().contains(last)))
-        });
-        // The checkers report missing notifications.
-        let received = received.await.unwrap_or_else(|received| received);
+        let first_listing = stored_within(&mut device, &self.collection, SERVES_WITHIN).await;
+        let mut stored = first_listing.clone();
+        // A write without an answer may still be carried out, and be notified after the listing.
+        let received = loop {
+            let received = notified(subscriber, self.name, stored.last()).await;
+            let next_listing = stored_within(&mut device, &self.collection, SERVES_WITHIN).await;
+            if next_listing == stored {
+                break received;
+            }
+            listings.push(std::mem::replace(&mut stored, next_listing));
+        };
         let order = notifications::order(&received);
 
         let Some(instances_max) = self.instances_max else {
-            let verdict = instances::check(&histories, &stored);
+            // Already the first listing must have all that was acknowledged.
+            let verdict = instances::check(&histories, &first_listing)
+                .and_then(|_| instances::check(&histories, &stored));
             if let Some(summary) = run.judge("instances", verdict) {
                 run.report.count_checked(
                     "instances there once and in order",
@@ -132,4 +135,15 @@ impl Instances {
             run.report.count_checked("looks at a container without a gap", listings.len());
         }
     }
+}
+
+/// Returns the notifications of a container, once its last instance is among them.
+async fn notified(subscriber: &Subscriber, name: &str, last: Option<&String>) -> Vec<Notification> {
+    let path = format!("/{name}");
+    let received = subscriber.wait(&path, NOTIFIED_WITHIN, |all| {
+        let mut deliveries = all.iter().rev().filter(|notify| (200..300).contains(&notify.response_status));
+        last.is_none_or(|last| deliveries.any(|notify| notify.contents().contains(last)))
+    });
+    // The checkers report missing notifications.
+    received.await.unwrap_or_else(|received| received)
 }
