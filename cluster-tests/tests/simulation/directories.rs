@@ -585,7 +585,8 @@ async fn start_again(cluster: &mut Cluster) {
     cluster.wait_until(Cluster::is_led).await;
     let started = cluster.talk("started again");
     assert!(started.time <= Duration::from_secs(5), "{started:?}");
-    assert!(started.steps <= 300 * (nodes + replicas), "{started:?}");
+    // Each node takes one step for its link to each other one.
+    assert!(started.steps <= nodes * (nodes - 1) + 300 * (nodes + replicas), "{started:?}");
 
     cluster.settle().await;
     let returned = cluster.talk("the zone has its share again");
