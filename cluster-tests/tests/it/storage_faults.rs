@@ -124,15 +124,10 @@ fn whichever_sync_fails_the_node_ends() {
             sleep(UNTIL_IDLE).await;
             cluster.disk(0).fail_sync_after(Failure::Device, spared);
             sleep(UNTIL_IDLE / 2).await;
-            loop {
-                // If sled only tidied up, the node learns of the failure at its next write.
-                let has_failed = cluster.disk(0).injected() != before;
+            while cluster.disk(0).injected() == before {
                 let reply =
                     device.request("POST", &collection, &[("content-type", "text/plain")], b"1").await;
                 eprintln!("{spared} syncs are spared: {:?}", reply.map(|reply| reply.status));
-                if has_failed {
-                    break;
-                }
                 sleep(UNTIL_IDLE).await;
             }
             ends(&mut cluster, 0);

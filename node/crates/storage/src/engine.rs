@@ -73,6 +73,8 @@ pub(crate) trait StateEngine: Send + Sync + 'static {
     fn write(&self, changes: &mut dyn Iterator<Item = Change<'_>>) -> Result<(), EngineError>;
     /// Returns when everything written before is on disk.
     fn sync(&self) -> Result<(), EngineError>;
+    /// Returns the failure that one of the engine's own threads has met.
+    fn check(&self) -> Result<(), EngineError>;
 }
 
 pub(crate) type Visit<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>;

@@ -293,9 +293,13 @@ impl Store {
         }
     }
 
-    /// Returns the health of the disk. Asks the file system.
+    /// Returns the health of the disk. Asks the file system. A failure of the state's engine while it tidied up
+    /// becomes [fatal](Store::fatal) here, because an idle node would learn of it only at its next write.
     pub fn disk(&self) -> DiskHealth {
-        let StoreContext { log_queue, budget, config, dir, .. } = &*self.shared;
+        let StoreContext { log_queue, budget, config, dir, state_engine, failure, .. } = &*self.shared;
+        if let Err(error) = state_engine.check() {
+            failure.record("tidy up the state", error);
+        }
         let busy = [log_queue.counters().busy.elapsed(), budget.counters.busy.elapsed()];
         disk::judge(disk::free_bytes(dir), config.free_bytes_min, busy)
     }

@@ -240,6 +240,10 @@ impl LogEngine for SimulatedDisk {
 }
 
 impl StateEngine for SimulatedDisk {
+    fn check(&self) -> Result<(), EngineError> {
+        self.0.lock().result()
+    }
+
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
         let inner = self.0.lock();
         inner.result()?;

@@ -251,6 +251,10 @@ impl StateEngine for SledState {
             self.sync_blobs()
         })
     }
+
+    fn check(&self) -> Result<(), EngineError> {
+        Ok(self.db.context.global_error()?)
+    }
 }
 
 #[cfg(test)]

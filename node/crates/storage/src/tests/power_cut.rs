@@ -343,3 +343,17 @@ fn truncated_entries_that_come_back_in_part_do_not_keep_the_log_from_opening() {
         assert_eq!(store.log(GroupId(1)).bounds(), LogBounds { purged: Some(4), last: Some(4) });
     }
 }
+
+#[test]
+#[cfg(debug_assertions)]
+fn an_idle_store_learns_of_a_failure_of_its_engine() {
+    let dir = tempfile::tempdir().unwrap();
+    let disk = SimulatedDisk::new(1);
+    let store = open_double(dir.path(), &disk, Config::default()).unwrap();
+    store.disk();
+    assert!(store.fatal().borrow().is_none());
+    disk.cut();
+    store.disk();
+    let fatal = store.fatal().borrow().clone().unwrap();
+    assert!(fatal.to_string().contains("tidy up the state"), "{fatal}");
+}
