@@ -8,7 +8,6 @@ use std::{
     collections::HashMap,
     hash::{BuildHasher, Hash, RandomState},
     net::SocketAddr,
-    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicU16, Ordering},
@@ -195,21 +194,24 @@ impl Link {
         if request.token.is_empty() {
             request.token = rand::random::<[u8; 8]>().to_vec().into();
         }
-        let (_guard, response) = wait_for(&self.endpoint.responses, (self.session(), request.token.clone()));
+        let (_guard, mut response) =
+            wait_for(&self.endpoint.responses, (self.session(), request.token.clone()));
         let exchange = async {
-            let mut response = pin!(async { response.await.map_err(|_| LinkError::Closed) });
             // A separate response may overtake the acknowledgement.
             let acknowledgement = tokio::select! {
                 biased;
                 response = &mut response => {
                     // Only the peer knew the token.
                     self.add_proof();
-                    return response;
+                    return response.map_err(|_| LinkError::Closed);
                 }
                 acknowledgement = self.confirm(request) => acknowledgement?,
             };
-            // Some devices leave the token out of an error.
-            if acknowledgement.code == Code::EMPTY { response.await } else { Ok(acknowledgement) }
+            if acknowledgement.code == Code::EMPTY {
+                return response.await.map_err(|_| LinkError::Closed);
+            }
+            // Some devices leave the token out of an error, and some send such an error right after their response.
+            Ok(response.try_recv().unwrap_or(acknowledgement))
         };
         timeout(limit, exchange).await.unwrap_or(Err(LinkError::Silent))
     }
