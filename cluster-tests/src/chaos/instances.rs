@@ -95,31 +95,31 @@ impl Instances {
         }
         let mut device = run.cluster.device(&self.application);
         let first_listing = stored_within(&mut device, &self.collection, SERVES_WITHIN).await;
-        let mut stored = first_listing.clone();
+        let mut listing = first_listing.clone();
         // A write without an answer may still be carried out, and be notified after the listing.
-        let received = loop {
-            let received = notified(subscriber, self.name, stored.last()).await;
+        let notifies = loop {
+            let notifies = notified(subscriber, self.name, listing.last()).await;
             let next_listing = stored_within(&mut device, &self.collection, SERVES_WITHIN).await;
-            if next_listing == stored {
-                break received;
+            if next_listing == listing {
+                break notifies;
             }
-            listings.push(std::mem::replace(&mut stored, next_listing));
+            listings.push(std::mem::replace(&mut listing, next_listing));
         };
-        let order = notifications::order(&received);
+        let order = notifications::order(&notifies);
 
         let Some(instances_max) = self.instances_max else {
             // Already the first listing must have all that was acknowledged.
             let verdict = instances::check(&histories, &first_listing)
-                .and_then(|_| instances::check(&histories, &stored));
+                .and_then(|_| instances::check(&histories, &listing));
             if let Some(summary) = run.judge("instances", verdict) {
                 run.report.count_checked(
                     "instances there once and in order",
                     summary.acknowledged + summary.unknown_there,
                 );
             }
-            let verdict = notifications::check(&received, &stored);
+            let verdict = notifications::check(&notifies, &listing);
             if let Some(repeated) = run.judge("notifications", verdict) {
-                run.report.count_checked("instances notified in order", stored.len());
+                run.report.count_checked("instances notified in order", listing.len());
                 run.report.count_checked("instances notified more than once", repeated);
             }
             return;
@@ -129,7 +129,7 @@ impl Instances {
             run.report
                 .count_checked("instances notified in order", summary.acknowledged + summary.unknown_there);
         }
-        listings.push(stored);
+        listings.push(listing);
         let instances_max = usize::try_from(instances_max).expect("few");
         if run.judge("eviction", eviction::check(&order, &listings, instances_max)).is_some() {
             run.report.count_checked("looks at a container without a gap", listings.len());
@@ -140,10 +140,10 @@ impl Instances {
 /// Returns the notifications of a container, once its last instance is among them.
 async fn notified(subscriber: &Subscriber, name: &str, last: Option<&String>) -> Vec<Notification> {
     let path = format!("/{name}");
-    let received = subscriber.wait(&path, NOTIFIED_WITHIN, |all| {
+    let notifies = subscriber.wait(&path, NOTIFIED_WITHIN, |all| {
         let mut deliveries = all.iter().rev().filter(|notify| (200..300).contains(&notify.response_status));
         last.is_none_or(|last| deliveries.any(|notify| notify.contents().contains(last)))
     });
     // The checkers report missing notifications.
-    received.await.unwrap_or_else(|received| received)
+    notifies.await.unwrap_or_else(|notifies| notifies)
 }
