@@ -16,21 +16,30 @@ pub struct Binaries {
 
 static BUILT: OnceLock<Binaries> = OnceLock::new();
 
+impl Binaries {
+    fn in_directory(directory: &Path) -> Binaries {
+        Binaries { node: directory.join("banyan"), edge: directory.join("banyan-edge") }
+    }
+}
+
 /// Has [`build`] return the programs in `folder` instead of building them.
 ///
 /// # Panics
 /// They have been built already.
 pub fn use_folder(folder: &Path) {
-    let binaries = Binaries { node: folder.join("banyan"), edge: folder.join("banyan-edge") };
-    BUILT.set(binaries).expect("programs are chosen before they are used");
+    BUILT.set(Binaries::in_directory(folder)).expect("programs are chosen before they are used");
 }
 
-/// Builds both programs at the first call, and returns their paths.
+/// Builds both programs at the first call, and returns their paths. If `BANYAN_PROGRAMS` names a directory, the
+/// binaries in it are used instead, for example those of an earlier release.
 ///
 /// # Panics
 /// The build fails, so no test would be meaningful.
 pub fn build() -> &'static Binaries {
     BUILT.get_or_init(|| {
+        if let Some(directory) = std::env::var_os("BANYAN_PROGRAMS") {
+            return Binaries::in_directory(Path::new(&directory));
+        }
         // A test binary runs from <target>/<profile>/deps, a program from <target>/<profile>.
         let program = std::env::current_exe().expect("a running program has a path");
         let folder = program.parent().expect("a program stands in a folder");
@@ -62,6 +71,6 @@ pub fn build() -> &'static Binaries {
             .status()
             .expect("cargo can be run");
         assert!(status.success(), "the programs under test do not build: {status}");
-        Binaries { node: folder.join("banyan"), edge: folder.join("banyan-edge") }
+        Binaries::in_directory(folder)
     })
 }
