@@ -1,6 +1,6 @@
 //! SenML in JSON and CBOR (RFC 8428), and the JSON of LwM2M 1.0 that it came from.
 
-use super::{ENTRIES_MAX, Entry, PayloadError, ResourcePath, Value};
+use super::{ENTRIES_MAX, Entry, PayloadError, ResourcePath, Value, value::widen};
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
 use ciborium_ll::{Decoder, Header, simple};
 use serde_json::Value as Json;
@@ -10,6 +10,9 @@ const LABELS: [&str; 15] =
     ["bs", "bv", "bu", "bt", "bn", "bver", "n", "u", "v", "vs", "vb", "s", "t", "ut", "vd"];
 const NO_JSON: PayloadError = PayloadError::Malformed("SenML in JSON");
 const NO_CBOR: PayloadError = PayloadError::Malformed("SenML in CBOR");
+
+/// The tag of a decimal fraction, which is an array of an exponent and a mantissa (RFC 8949 3.4.4).
+const DECIMAL_FRACTION: u64 = 4;
 
 type Record = Vec<(String, Value)>;
 
@@ -65,8 +68,7 @@ pub(super) fn read_cbor(path: &ResourcePath, payload: &[u8]) -> Result<Vec<Entry
                 }
                 label => label.to_string(),
             };
-            let header = decoder.pull().map_err(|_| NO_CBOR)?;
-            record.push((label, scalar(&mut decoder, header)?));
+            record.push((label, field_value(&mut decoder)?));
         }
         records.push(record);
     }
@@ -89,11 +91,43 @@ fn next(
     }
 }
 
-fn scalar(decoder: &mut Decoder<&[u8]>, mut header: Header) -> Result<Value, PayloadError> {
-    // Times may be tagged as such.
-    if let Header::Tag(_) = header {
-        header = decoder.pull().map_err(|_| NO_CBOR)?;
+/// Reads the value of a field.
+fn field_value(decoder: &mut Decoder<&[u8]>) -> Result<Value, PayloadError> {
+    let mut start = decoder.offset();
+    let mut header = decoder.pull().map_err(|_| NO_CBOR)?;
+    match header {
+        Header::Tag(DECIMAL_FRACTION) => return decimal_fraction(decoder),
+        // Times may be tagged as such.
+        Header::Tag(_) => {
+            start = decoder.offset();
+            header = decoder.pull().map_err(|_| NO_CBOR)?;
+        }
+        _ => {}
     }
+    match header {
+        Header::Float(number) if decoder.offset() - start == 1 + size_of::<f32>() => {
+            Ok(Value::Float(widen(number as f32)))
+        }
+        header => scalar(decoder, header),
+    }
+}
+
+fn decimal_fraction(decoder: &mut Decoder<&[u8]>) -> Result<Value, PayloadError> {
+    let Ok(Header::Array(count @ (None | Some(2)))) = decoder.pull() else { return Err(NO_CBOR) };
+    let mut integer = || match decoder.pull() {
+        Ok(Header::Positive(number)) => Ok(i128::from(number)),
+        Ok(Header::Negative(number)) => Ok(!i128::from(number)),
+        _ => Err(NO_CBOR),
+    };
+    let exponent = integer()?;
+    let mantissa = integer()?;
+    // The parser rounds once, whereas a multiplication by a power of ten would round twice.
+    let number = format!("{mantissa}e{exponent}").parse().ok().filter(|number: &f64| number.is_finite());
+    let is_complete = next(decoder, count, 2)?.is_none();
+    number.filter(|_| is_complete).map(Value::Float).ok_or(NO_CBOR)
+}
+
+fn scalar(decoder: &mut Decoder<&[u8]>, header: Header) -> Result<Value, PayloadError> {
     let mut buffer = [0; 256];
     match header {
         Header::Positive(number) => {

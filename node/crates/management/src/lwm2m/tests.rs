@@ -78,6 +78,24 @@ fn senml_is_joined_before_its_names_are_read() {
 }
 
 #[test]
+fn cbor_numbers_keep_their_decimal_digits() {
+    for (number, expected) in [
+        ("fa41accccd", "Float(21.6)"),
+        ("fa4f000000", "Float(2147483648.0)"),
+        ("fb40359999a0000000", "Float(21.600000381469727)"),
+        ("c4 82 20 18d8", "Float(21.6)"),
+        ("c4 82 21 396ab2", "Float(-273.15)"),
+        ("c4 9f 02 03 ff", "Float(300.0)"),
+    ] {
+        let cbor = format!("81 a3 21 682f333330332f302f 02 {number} 00 6435373030");
+        check(112, "", &octets(&cbor), &format!("/3303/0/5700={expected}"));
+    }
+    for broken in ["c4 01", "c4 81 20", "c4 9f 20 01 01 ff", "c4 82 20 f94d60", "c4 82 190200 01"] {
+        check(112, "", &octets(&format!("81 a1 02 {broken}")), "the payload is no SenML in CBOR");
+    }
+}
+
+#[test]
 fn registrations_are_read_as_devices_write_them() {
     let register = |query: &str, links: &str| {
         let mut registration = Registration::default();

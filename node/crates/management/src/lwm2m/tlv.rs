@@ -1,6 +1,6 @@
 //! The format TLV (LwM2M 1.1 Core 7.4.3).
 
-use super::{ENTRIES_MAX, Entry, Kind, PayloadError, ResourcePath, Resources, Value};
+use super::{ENTRIES_MAX, Entry, Kind, PayloadError, ResourcePath, Resources, Value, value::widen};
 
 const OBJECT_INSTANCE: u8 = 0;
 const RESOURCE_INSTANCE: u8 = 1;
@@ -66,8 +66,7 @@ fn value(octets: &[u8], kind: Option<Kind>) -> Value {
         matches!(octets.len(), 1 | 2 | 4 | 8).then_some(Value::Integer(number))
     };
     let float = || match *octets {
-        // By its digits, so that 21.1 does not become 21.100000381469727.
-        [a, b, c, d] => f32::from_be_bytes([a, b, c, d]).to_string().parse().ok(),
+        [a, b, c, d] => Some(widen(f32::from_be_bytes([a, b, c, d]))),
         _ => Some(f64::from_be_bytes(octets.try_into().ok()?)),
     };
     let text = || std::str::from_utf8(octets).ok().map(|text| text.trim_end_matches('\0').to_owned());

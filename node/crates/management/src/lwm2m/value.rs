@@ -85,6 +85,13 @@ impl Value {
     }
 }
 
+/// Converts a 32-bit float by its shortest decimal form, so that 21.1 does not become 21.100000381469727. A whole number stays
+/// exact, because counters and times are sent in this form, too.
+pub(super) fn widen(number: f32) -> f64 {
+    let exact = f64::from(number);
+    if exact.fract() == 0.0 { exact } else { number.to_string().parse().unwrap_or(exact) }
+}
+
 impl fmt::Display for Value {
     /// Writes it so that [`Value::parse`] reads it.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
