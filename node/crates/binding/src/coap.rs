@@ -21,6 +21,7 @@ mod replies;
 mod server;
 
 mod dtls;
+mod socket;
 mod tcp;
 mod udp;
 
@@ -35,6 +36,7 @@ pub use link::{Link, LinkError};
 pub use message::{Code, FormatError, Kind, Message};
 pub use proof::UNPROVED_BYTES_MAX;
 pub use server::{Answer, Limits, MessageCounters, Request, Server, Service};
+pub use socket::{DatagramPath, DatagramSocket};
 pub use transfer::TransferLimits;
 
 use crate::request::readings;

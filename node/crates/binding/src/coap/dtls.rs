@@ -10,7 +10,7 @@ mod session;
 
 pub(super) use session::Session;
 
-use super::{Link, Server, link::Route, proof::Challenges, udp};
+use super::{DatagramPath, DatagramSocket, Link, Server, link::Route, proof::Challenges, udp};
 use crate::{
     mid::PskError,
     request::{rates::Rates, source::Source},
@@ -24,7 +24,7 @@ use banyan_program::clock;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use handshake::{Context, Handshake};
-use hello::{ClientHello, hello_verify_request, records};
+use hello::{ClientHello, Prelude, records};
 use lru::LruCache;
 use parking_lot::Mutex;
 use std::{
@@ -36,7 +36,11 @@ use std::{
     },
     time::Duration,
 };
-use tokio::{net::UdpSocket, sync::mpsc, time::timeout};
+use tokio::{
+    net::UdpSocket,
+    sync::mpsc,
+    time::{sleep, timeout},
+};
 use zeroize::Zeroizing;
 
 /// Limit of handshakes in progress; each takes about 50 KiB.
@@ -50,6 +54,8 @@ const SILENCE_MAX: Duration = Duration::from_secs(2 * 24 * 3_600);
 /// Number of sessions on which a record from an unknown port is tried, and how many of their records may have been lost.
 const CANDIDATES_MAX: usize = 16;
 const LOST_MAX: u64 = 64;
+/// Interval at which the sessions of expired keys are closed.
+const SWEEP_EVERY: Duration = Duration::from_secs(1);
 
 /// The owner of a pre-shared key.
 #[derive(Clone)]
@@ -64,6 +70,12 @@ pub struct PskOwner {
     pub origin: Option<(KeyRef, M2mNodeId, Timestamp)>,
 }
 
+impl PskOwner {
+    fn has_expired(&self, now_ms: i64) -> bool {
+        self.origin.as_ref().is_some_and(|(.., expiry)| expiry.0 <= now_ms)
+    }
+}
+
 /// The future of a look-up: the owner, `None` for an unknown identity, or the reason why that is not known now.
 pub type KeyFuture<'a> = BoxFuture<'a, Result<Option<PskOwner>, String>>;
 
@@ -74,11 +86,18 @@ pub trait PskLookup: Send + Sync + 'static {
 
     /// Hears why a handshake does not succeed. The identity is empty if the peer has not got that far.
     fn refused(&self, identity: &[u8], peer: SocketAddr, why: &str);
+
+    /// Counts a handshake of a peer that has proved its address. Returns false if the peer is above a rate limit; it then gets no
+    /// response, and retransmits its ClientHello.
+    fn admits(&self, peer: SocketAddr) -> bool {
+        let _ = peer;
+        true
+    }
 }
 
 /// A port for DTLS, with its sessions.
 pub struct DtlsListener {
-    socket: Arc<UdpSocket>,
+    socket: DatagramSocket,
     context: Context,
     keys: Arc<dyn PskLookup>,
     cookies: Challenges,
@@ -114,7 +133,7 @@ impl DtlsListener {
         let peers =
             Peers { sessions: LruCache::unbounded(), addresses: BTreeSet::new(), handshakes: HashMap::new() };
         Ok(Arc::new(DtlsListener {
-            socket,
+            socket: udp::wrap(socket),
             context: Context::new()?,
             keys,
             cookies: Challenges::new(),
@@ -128,7 +147,8 @@ impl DtlsListener {
 
     /// Takes datagrams, until it is dropped.
     pub async fn serve(self: &Arc<Self>, server: &Arc<Server>) {
-        udp::receive_all(&self.socket, |datagram, source| self.receive(server, datagram, source)).await;
+        let receiving = udp::receive_all(&self.socket, |datagram, path| self.receive(server, datagram, path));
+        tokio::join!(receiving, self.sweep());
     }
 
     /// Returns the owners of all sessions.
@@ -136,7 +156,7 @@ impl DtlsListener {
         self.peers.lock().sessions.iter().map(|(_, session)| session.owner.clone()).collect()
     }
 
-    /// Ends the sessions of some owners. Handshakes that have their key already begin again.
+    /// Ends the sessions of some owners. Handshakes that already have their key look it up again.
     pub fn close_sessions(&self, is_meant: impl Fn(&PskOwner) -> bool) {
         let peers = self.peers.lock();
         self.revocations.fetch_add(1, Ordering::AcqRel);
@@ -147,13 +167,26 @@ impl DtlsListener {
             .for_each(|(_, session)| session.close());
     }
 
-    fn receive(self: &Arc<Self>, server: &Arc<Server>, datagram: Bytes, source: SocketAddr) {
+    /// Closes the sessions of expired keys. A device that only observes would otherwise keep receiving notifications.
+    async fn sweep(&self) {
+        loop {
+            sleep(SWEEP_EVERY).await;
+            let now_ms = clock::now_ms();
+            let mut peers = self.peers.lock();
+            let expired = peers.sessions.iter().filter(|(_, session)| session.owner.has_expired(now_ms));
+            expired.for_each(|(_, session)| session.close());
+            peers.trim(self.sessions_max);
+        }
+    }
+
+    fn receive(self: &Arc<Self>, server: &Arc<Server>, datagram: Bytes, path: DatagramPath) {
+        let source = path.peer;
         let Some(first) = records(&datagram).next() else {
             server.counters.malformed.inc();
             return;
         };
         if let Some(hello) = first.client_hello() {
-            return self.greet(&hello, datagram.clone(), source);
+            return self.greet(&hello, datagram.clone(), path);
         }
         let session = {
             let mut peers = self.peers.lock();
@@ -168,10 +201,10 @@ impl DtlsListener {
             peers.sessions.get(&source).cloned()
         };
         let open = |session: Arc<Session>| {
-            if session.owner.origin.as_ref().is_some_and(|(.., expiry)| expiry.0 <= clock::now_ms()) {
+            if session.owner.has_expired(clock::now_ms()) {
                 session.close();
             }
-            let messages = session.open(datagram.clone(), first.sequence(), source);
+            let messages = session.open(&datagram, path);
             (!messages.is_empty()).then_some((session, messages))
         };
         let search = || {
@@ -217,34 +250,37 @@ impl DtlsListener {
         self.rates.as_ref().is_none_or(|rates| rates.take(Source::of(source).network()).is_ok())
     }
 
-    fn greet(self: &Arc<Self>, hello: &ClientHello<'_>, datagram: Bytes, source: SocketAddr) {
+    fn greet(self: &Arc<Self>, hello: &ClientHello<'_>, datagram: Bytes, path: DatagramPath) {
+        let source = path.peer;
         if !self.cookies.is_right(source, hello.random(), hello.cookie) {
             // Never limited: some devices do not repeat their first message.
-            return udp::send(
-                &self.socket,
-                &hello_verify_request(self.cookies.of(source, hello.random())),
-                source,
-            );
+            let request = hello.verify_request(self.cookies.of(source, hello.random()));
+            return self.socket.send_or_drop(&request, path);
         }
         let mut peers = self.peers.lock();
         // A running handshake repeats its answer by itself.
         let is_running = peers.handshakes.get(&source).is_some_and(|(random, _)| random == hello.random());
-        if is_running || peers.handshakes.len() >= HANDSHAKES_MAX || !self.admits(source) {
+        if is_running
+            || peers.handshakes.len() >= HANDSHAKES_MAX
+            || !self.admits(source)
+            || !self.keys.admits(source)
+        {
             return;
         }
         let (sender, receiver) = mpsc::channel(WAITING_MAX);
         sender.try_send(datagram).expect("a new channel has room");
         peers.handshakes.insert(source, (hello.random().to_vec(), sender));
-        tokio::spawn(Arc::clone(self).shake_hands(source, hello.without_cookie(), receiver));
+        tokio::spawn(Arc::clone(self).shake_hands(path, hello.prelude(), receiver));
     }
 
     async fn shake_hands(
         self: Arc<Self>,
-        address: SocketAddr,
-        first_hello: Vec<u8>,
+        path: DatagramPath,
+        prelude: Prelude,
         mut datagrams: mpsc::Receiver<Bytes>,
     ) {
-        let handshake = async { Handshake::new(&self, address, first_hello)?.finish(&mut datagrams).await };
+        let address = path.peer;
+        let handshake = async { Handshake::new(&self, path, prelude)?.finish(&mut datagrams).await };
         let result =
             timeout(HANDSHAKE_WITHIN, handshake).await.unwrap_or_else(|_| Err("it took too long".to_owned()));
         drop(datagrams);
@@ -256,10 +292,8 @@ impl DtlsListener {
             Ok(parts) => parts,
             Err(why) => return tracing::debug!(%address, why, "handshake failed"),
         };
-        let may_be_revoked =
-            owner.origin.is_some() && revocations != self.revocations.load(Ordering::Acquire);
-        let session =
-            Arc::new(Session::new(stream, owner, Arc::clone(&self.socket), address, self.gauge.clone()));
+        let may_be_revoked = revocations != self.revocations.load(Ordering::Acquire);
+        let session = Arc::new(Session::new(stream, owner, self.socket.clone(), path, self.gauge.clone()));
         peers.insert(address, Arc::clone(&session));
         peers.trim(self.sessions_max);
         session.flush();

@@ -1,7 +1,10 @@
 //! The way to one peer, whatever the transport: confirmable messages with their repetitions, and requests with their responses
 //! (RFC 7252 4.2, 5.3).
 
-use super::{Code, Kind, Message, PskOwner, dtls::Session, proof::Proofs, tcp::Connection};
+use super::{
+    Code, DatagramPath, DatagramSocket, Kind, Message, PskOwner, dtls::Session, proof::Proofs,
+    tcp::Connection,
+};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::{
@@ -14,7 +17,7 @@ use std::{
     },
     time::Duration,
 };
-use tokio::{net::UdpSocket, sync::oneshot, time::timeout};
+use tokio::{sync::oneshot, time::timeout};
 
 const ACK_TIMEOUT: Duration = Duration::from_secs(2);
 const TRANSMISSIONS: usize = 5;
@@ -53,7 +56,7 @@ pub struct Link {
 
 #[derive(Clone)]
 pub(super) enum Route {
-    Udp { socket: Arc<UdpSocket>, address: SocketAddr, is_proved: bool },
+    Udp { socket: DatagramSocket, path: DatagramPath, is_proved: bool },
     Dtls(Arc<Session>),
     Tcp(Arc<Connection>),
 }
@@ -117,7 +120,7 @@ impl Link {
     /// Returns the present address of the peer.
     pub fn address(&self) -> SocketAddr {
         match &self.route {
-            Route::Udp { address, .. } => *address,
+            Route::Udp { path, .. } => path.peer,
             Route::Dtls(session) => session.address(),
             Route::Tcp(connection) => connection.address,
         }
@@ -241,14 +244,14 @@ impl Link {
 
     pub(super) fn is_proved(&self) -> bool {
         match &self.route {
-            Route::Udp { address, is_proved, .. } => *is_proved || self.endpoint.proofs.has(*address),
+            Route::Udp { path, is_proved, .. } => *is_proved || self.endpoint.proofs.has(path.peer),
             Route::Dtls(_) | Route::Tcp(_) => true,
         }
     }
 
     pub(super) fn add_proof(&self) {
-        if let Route::Udp { address, .. } = &self.route {
-            self.endpoint.proofs.add(*address);
+        if let Route::Udp { path, .. } = &self.route {
+            self.endpoint.proofs.add(path.peer);
         }
     }
 
@@ -272,8 +275,8 @@ impl Link {
 
     pub(super) fn send_datagram(&self, datagram: &[u8]) -> Result<(), LinkError> {
         match &self.route {
-            Route::Udp { socket, address, .. } => {
-                super::udp::send(socket, datagram, *address);
+            Route::Udp { socket, path, .. } => {
+                socket.send_or_drop(datagram, *path);
                 Ok(())
             }
             Route::Dtls(session) => session.send(datagram),

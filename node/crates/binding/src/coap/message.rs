@@ -46,6 +46,7 @@ impl Code {
     pub const INCOMPLETE: Code = Code::new(4, 8);
     pub const PRECONDITION_FAILED: Code = Code::new(4, 12);
     pub const TOO_LARGE: Code = Code::new(4, 13);
+    pub const TOO_MANY_REQUESTS: Code = Code::new(4, 29);
     pub const INTERNAL_SERVER_ERROR: Code = Code::new(5, 0);
     pub const SERVICE_UNAVAILABLE: Code = Code::new(5, 3);
     pub const GATEWAY_TIMEOUT: Code = Code::new(5, 4);

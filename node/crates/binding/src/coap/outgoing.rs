@@ -1,7 +1,7 @@
 //! Sends a request of HTTP to a `coap://` address, as CoAP: notifies, and requests that are passed on (RFC 8075).
 
 use super::{
-    Code, Kind, Link, LinkError, Message, OCTETS, TransferLimits, formats,
+    Code, DatagramPath, DatagramSocket, Kind, Link, LinkError, Message, OCTETS, TransferLimits, formats,
     link::{Endpoint, Route},
     mapping::{self, ETSI_HEADERS, HOPS_MAX, REQUESTING_ENTITY, text},
     option, udp,
@@ -50,8 +50,11 @@ pub(crate) async fn send(
         if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let socket = Arc::new(UdpSocket::bind((any, 0)).await?);
     socket.connect(address).await?;
-    socket.writable().await?;
-    let route = Route::Udp { socket: Arc::clone(&socket), address, is_proved: true };
+    let route = Route::Udp {
+        socket: DatagramSocket(Arc::clone(&socket)),
+        path: DatagramPath::to(address),
+        is_proved: true,
+    };
     let link = Link { endpoint: Endpoint::new(1), route };
     let limits =
         TransferLimits { block_bytes: BLOCK_BYTES, answer_bytes_max, timeout: Duration::from_secs(3_600) };
@@ -71,7 +74,9 @@ async fn take_answers(socket: &UdpSocket, link: &Link) -> io::Error {
         let Ok(message) = Message::from_datagram(Bytes::copy_from_slice(&buffer[..length])) else { continue };
         if message.kind == Kind::Confirmable {
             let kind = if message.code.is_response() { Kind::Acknowledgement } else { Kind::Reset };
-            udp::send(socket, &Message::empty(kind, message.id).to_datagram(), link.address());
+            if let Err(error) = link.send(&Message::empty(kind, message.id)) {
+                return io::Error::other(error);
+            }
         }
         link.take_answer(&message);
     }

@@ -1,6 +1,6 @@
 //! Datagrams, without protection or below DTLS.
 
-use super::{Link, Server, link::Route};
+use super::{DatagramPath, DatagramSocket, Link, Server, link::Route};
 use bytes::Bytes;
 use std::{
     net::{IpAddr, SocketAddr},
@@ -14,41 +14,41 @@ pub(super) const DATAGRAM_BYTES_MAX: usize = 65_536;
 impl Server {
     /// Takes plain CoAP at a socket, until it is dropped.
     pub async fn serve_udp(self: &Arc<Self>, socket: &Arc<UdpSocket>) {
-        receive_all(socket, |datagram, address| {
-            self.receive_datagram(self.link_to(socket, address), datagram)
-        })
-        .await;
+        let socket = wrap(Arc::clone(socket));
+        receive_all(&socket, |datagram, path| self.receive_datagram(self.link(&socket, path), datagram))
+            .await;
     }
 
     /// Returns the link to an address by a socket that [`Server::serve_udp`] reads.
     pub fn link_to(&self, socket: &Arc<UdpSocket>, address: SocketAddr) -> Link {
-        let route = Route::Udp { socket: Arc::clone(socket), address, is_proved: false };
+        self.link(&DatagramSocket(Arc::clone(socket)), DatagramPath::to(address))
+    }
+
+    fn link(&self, socket: &DatagramSocket, path: DatagramPath) -> Link {
+        let route = Route::Udp { socket: socket.clone(), path, is_proved: false };
         Link { endpoint: Arc::clone(&self.endpoint), route }
     }
 }
 
+/// Wraps the socket of a listener. If the kernel does not report destination addresses, the machine's primary address still works.
+pub(super) fn wrap(socket: Arc<UdpSocket>) -> DatagramSocket {
+    DatagramSocket::new(Arc::clone(&socket)).unwrap_or_else(|error| {
+        tracing::warn!(%error, "CoAP responses may have the wrong source address; listen on a specific address");
+        DatagramSocket(socket)
+    })
+}
+
 /// Passes on every datagram whose source can be answered.
-pub(super) async fn receive_all(socket: &UdpSocket, mut take: impl FnMut(Bytes, SocketAddr)) {
+pub(super) async fn receive_all(socket: &DatagramSocket, mut take: impl FnMut(Bytes, DatagramPath)) {
     let mut buffer = vec![0; DATAGRAM_BYTES_MAX];
-    // `send` does not wait, so the runtime must know that the socket takes datagrams.
-    if let Err(error) = socket.writable().await {
-        tracing::warn!(%error, "a port of UDP cannot be written to");
-    }
     loop {
-        match socket.recv_from(&mut buffer).await {
-            Ok((length, source)) if is_one_peer(source) => {
-                take(Bytes::copy_from_slice(&buffer[..length]), source)
+        match socket.receive(&mut buffer).await {
+            Ok((length, path)) if is_one_peer(path.peer) => {
+                take(Bytes::copy_from_slice(&buffer[..length]), path)
             }
             Ok(_) => {}
             Err(error) => tracing::debug!(%error, "a datagram was not received"),
         }
-    }
-}
-
-/// Sends a datagram, or loses it as the network may.
-pub(super) fn send(socket: &UdpSocket, datagram: &[u8], address: SocketAddr) {
-    if let Err(error) = socket.try_send_to(datagram, address) {
-        tracing::debug!(%address, %error, "a datagram was not sent");
     }
 }
 

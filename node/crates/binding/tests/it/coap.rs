@@ -1,6 +1,7 @@
-//! The readers of CoAP, with damaged input. Real clients are in cluster-tests/tests/coap.
+//! The readers of CoAP, with damaged input, and its transports. Real clients are in cluster-tests/tests/coap.
 
 mod readers;
+mod transports;
 
 #[test]
 fn a_message_may_be_cut_or_damaged_anywhere() {

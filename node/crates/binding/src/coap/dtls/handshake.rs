@@ -4,10 +4,10 @@
 
 use super::{
     DtlsListener, PskOwner,
-    hello::records,
+    hello::{Prelude, records},
     session::{Datagrams, flush},
 };
-use crate::mid::PskError;
+use crate::{coap::DatagramPath, mid::PskError};
 use bytes::Bytes;
 use openssl::{
     ex_data::Index,
@@ -17,7 +17,6 @@ use openssl::{
     },
 };
 use std::{
-    net::SocketAddr,
     sync::{Arc, OnceLock, atomic::Ordering},
     time::Duration,
 };
@@ -78,7 +77,7 @@ impl Context {
 /// A handshake in progress.
 pub(super) struct Handshake<'a> {
     listener: &'a DtlsListener,
-    address: SocketAddr,
+    path: DatagramPath,
     stream: SslStream<Datagrams>,
     key: KeySlot,
     /// The identity that the peer has named, and its owner if it is known.
@@ -89,11 +88,11 @@ pub(super) struct Handshake<'a> {
 }
 
 impl<'a> Handshake<'a> {
-    /// Begins with the ClientHello that was answered by a HelloVerifyRequest.
+    /// Starts a handshake at the point that the stateless cookie exchange has reached.
     pub(super) fn new(
         listener: &'a DtlsListener,
-        address: SocketAddr,
-        first_hello: Vec<u8>,
+        path: DatagramPath,
+        prelude: Prelude,
     ) -> Result<Self, String> {
         let key = KeySlot::default();
         let stream = || {
@@ -104,9 +103,13 @@ impl<'a> Handshake<'a> {
         };
         let stream = stream().map_err(|error| error.to_string())?;
         let mut handshake =
-            Handshake { listener, address, stream, key, claim: None, revocations: 0, is_reported: false };
-        handshake.step(Some(first_hello.into()))?;
-        handshake.stream.get_mut().output.clear();
+            Handshake { listener, path, stream, key, claim: None, revocations: 0, is_reported: false };
+        for hello in prelude.hellos {
+            handshake.step(Some(hello.into()))?;
+        }
+        let datagrams = handshake.stream.get_mut();
+        datagrams.output.clear();
+        datagrams.sequence_offset = prelude.sequence_offset;
         Ok(handshake)
     }
 
@@ -130,11 +133,10 @@ impl<'a> Handshake<'a> {
             }
             let result = self.step(datagram);
             if result == Ok(true) {
-                let owner =
-                    self.claim.and_then(|(_, owner)| owner).ok_or("a handshake without a known key")?;
+                let owner = self.confirmed_owner().await?;
                 return Ok((self.stream, owner, self.revocations));
             }
-            flush(&mut self.stream, &self.listener.socket, self.address);
+            flush(&mut self.stream, &self.listener.socket, self.path);
             match (result, &self.claim) {
                 (Err(why), None) => return Err(self.report(&why)),
                 (Err(why), Some(_)) => return Err(self.report_key().unwrap_or(why)),
@@ -147,10 +149,10 @@ impl<'a> Handshake<'a> {
     /// Returns false if the key cannot be looked up now; the peer then repeats its message.
     async fn look_up(&mut self, identity: &[u8]) -> bool {
         self.revocations = self.listener.revocations.load(Ordering::Acquire);
-        let owner = match self.listener.keys.find(identity, self.address).await {
+        let owner = match self.listener.keys.find(identity, self.path.peer).await {
             Ok(owner) => owner,
             Err(why) => {
-                tracing::warn!(peer = %self.address, why, "a key could not be looked up");
+                tracing::warn!(peer = %self.path.peer, why, "a key could not be looked up");
                 return false;
             }
         };
@@ -158,6 +160,18 @@ impl<'a> Handshake<'a> {
         self.key.get_or_init(|| owner.as_ref().map_or_else(stand_in, |owner| owner.key.clone()));
         self.claim = Some((identity.to_vec(), owner));
         true
+    }
+
+    /// Returns the owner of the key that the peer has proved. The key is looked up again if any key was revoked in the meantime.
+    async fn confirmed_owner(&mut self) -> Result<PskOwner, String> {
+        let owner =
+            self.claim.take().and_then(|(_, owner)| owner).ok_or("a handshake without a known key")?;
+        let revocations = self.listener.revocations.load(Ordering::Acquire);
+        if std::mem::replace(&mut self.revocations, revocations) == revocations {
+            return Ok(owner);
+        }
+        let current = self.listener.keys.find(&owner.identity, self.path.peer).await?;
+        current.filter(|current| current.key == owner.key).ok_or_else(|| "the key was revoked".to_owned())
     }
 
     /// Returns true if the handshake is complete.
@@ -185,7 +199,7 @@ impl<'a> Handshake<'a> {
     fn report(&mut self, why: &str) -> String {
         if !std::mem::replace(&mut self.is_reported, true) {
             let identity = self.claim.as_ref().map_or(&[][..], |(identity, _)| identity);
-            self.listener.keys.refused(identity, self.address, why);
+            self.listener.keys.refused(identity, self.path.peer, why);
         }
         why.to_owned()
     }
