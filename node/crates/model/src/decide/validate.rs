@@ -313,8 +313,12 @@ impl Write<'_> {
     /// Stores the instances of a notify.
     fn store_notify(&self, collection: &Path, body: Body) -> Result<Operation, Refusal> {
         let mut instances = notify_content::instances_to_store(collection, body)?;
+        // The sender adds a searchString with the times of an instance's readings, which is not stored.
+        let max = self.policy.search_strings_max;
+        let policy =
+            Policy { search_strings_max: max.saturating_add(u32::from(max > 0)), ..self.policy.clone() };
         for instance in &mut instances {
-            rules::content(self.policy, self.stored.representation.as_ref(), instance)?;
+            rules::content(&policy, self.stored.representation.as_ref(), instance)?;
         }
         let container = collection.parent().unwrap_or_default();
         Ok(Operation::StoreNotify { container, instances })

@@ -4,7 +4,13 @@
 //! their number, which is limited too.
 
 use super::Policy;
-use crate::{Refusal, Representation, StatusCode, Value};
+use crate::{Refusal, Representation, ResourceType, StatusCode, Value};
+
+/// The entries of one half of an accessRight, in all its lists together, as a multiple of the limit for one list. Every request
+/// under the accessRight pays for reading them.
+const LISTS_PER_RIGHT_MAX: usize = 10;
+/// Maximum size of an instance's attributes other than its content and searchStrings. maxByteSize does not count them.
+const METADATA_BYTES_MAX: usize = 64 << 10;
 
 /// Checks that the subtree, which has `existing` named resources, may get another one.
 pub(super) fn resources(policy: &Policy, existing: u64) -> Result<(), Refusal> {
@@ -38,8 +44,52 @@ pub(super) fn lists(policy: &Policy, representation: &Representation) -> Result<
             _ => policy.list_entries_max,
         };
         value_fits(policy, name, value, max)?;
+        if representation.resource_type == ResourceType::AccessRight && matches!(value, Value::Struct(_)) {
+            right_fits(policy, name, value)?;
+        }
     }
     Ok(())
+}
+
+/// Checks the lists of a new instance, and the size of the attributes that the limits of its container do not count.
+pub(super) fn instance(policy: &Policy, instance: &Representation) -> Result<(), Refusal> {
+    lists(policy, instance)?;
+    let mut bytes = 0;
+    for (name, value) in &instance.attributes {
+        bytes += match value {
+            Value::Text(text) => text.len(),
+            Value::List(entries) if *name != "searchStrings" => entries.iter().map(String::len).sum(),
+            _ => 0,
+        };
+        if bytes > METADATA_BYTES_MAX {
+            let why = format_args!(
+                "the metadata of an instance is limited to {METADATA_BYTES_MAX} bytes; put larger data into its content"
+            );
+            return Err(Refusal::attribute(name, why));
+        }
+    }
+    Ok(())
+}
+
+fn right_fits(policy: &Policy, name: &str, half: &Value) -> Result<(), Refusal> {
+    let max = (policy.list_entries_max as usize).saturating_mul(LISTS_PER_RIGHT_MAX);
+    let entries = texts_in(half);
+    if max > 0 && entries > max {
+        let why = format_args!(
+            "{entries} entries in all its lists, {max} are allowed; name a group or a pattern instead of each holder"
+        );
+        return Err(Refusal::attribute(name, why));
+    }
+    Ok(())
+}
+
+fn texts_in(value: &Value) -> usize {
+    match value {
+        Value::Text(_) => 1,
+        Value::List(entries) => entries.len(),
+        Value::Struct(inner) => inner.fields.iter().map(|(_, value)| texts_in(value)).sum(),
+        _ => 0,
+    }
 }
 
 fn value_fits(policy: &Policy, name: &str, value: &Value, max: u32) -> Result<(), Refusal> {

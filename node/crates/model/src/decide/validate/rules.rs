@@ -11,6 +11,9 @@ use crate::{
     value::{Content, ContentForm, Struct},
 };
 
+/// Maximum length of a content type with its parameters.
+const CONTENT_TYPE_BYTES_MAX: usize = 1_024;
+
 /// Checks a representation before it is stored: the given RW attributes of an UPDATE, or the whole resource.
 pub(super) fn check(scl: &Scl, policy: &Policy, representation: &Representation) -> Result<(), Refusal> {
     quota::lists(policy, representation)?;
@@ -110,7 +113,25 @@ pub(super) fn media_type(instance: &mut Representation) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Checks the size of a new instance's content, and sets contentTypes from the content's media type if it is missing.
+/// Checks that every protocol can carry a content type, since any of them may deliver the instance.
+fn check_content_type(attribute: &str, content_type: &str) -> Result<(), Refusal> {
+    if content_type.len() > CONTENT_TYPE_BYTES_MAX {
+        let why = format_args!("has {} bytes, {CONTENT_TYPE_BYTES_MAX} are allowed", content_type.len());
+        return Err(Refusal::attribute(attribute, why));
+    }
+    // MQTT 5 (1.5.4) excludes both.
+    let is_noncharacter = |c: char| matches!(c, '\u{fdd0}'..='\u{fdef}') || u32::from(c) & 0xfffe == 0xfffe;
+    if content_type.contains(|c: char| c.is_control() || is_noncharacter(c)) {
+        return Err(Refusal::attribute(
+            attribute,
+            "must not contain control characters or Unicode noncharacters",
+        ));
+    }
+    Ok(())
+}
+
+/// Checks a new instance, whichever protocol stores it: its content types, its lists and its size. Sets contentTypes from the
+/// content's media type if it is missing.
 pub(super) fn content(
     policy: &Policy,
     container: Option<&Representation>,
@@ -119,6 +140,13 @@ pub(super) fn content(
     let Some(Value::Content(Content { content_type, bytes, .. })) = instance.get("content") else {
         return Err(Refusal::attribute("content", "is missing"));
     };
+    if let Some(content_type) = content_type {
+        check_content_type("contentType", content_type)?;
+    }
+    quota::instance(policy, instance)?;
+    if let Some(Value::List(content_types)) = instance.get("contentTypes") {
+        content_types.iter().try_for_each(|content_type| check_content_type("contentTypes", content_type))?;
+    }
     let size = bytes.len() as u64;
     let of_container = container.and_then(|container| container.long("maxByteSize"));
     let of_container = of_container.and_then(|bytes| u64::try_from(bytes).ok());

@@ -720,3 +720,66 @@ fn an_admission_does_not_weaken_the_checks() {
             .expect("memory reads");
     assert_eq!(refused.map(drop).map_err(|refusal| refusal.status), Err(StatusCode::BadRequest));
 }
+
+/// Returns the outcome of storing an instance with one more attribute: directly, and carried by a notify.
+fn stored_both_ways(content_type: &str, further: Option<(&'static str, Value)>) -> [Result<(), String>; 2] {
+    let content =
+        Content { content_type: Some(content_type.to_owned()), bytes: "1".into(), form: ContentForm::Text };
+    let attributes: Vec<_> = [("content", Value::Content(content))].into_iter().chain(further).collect();
+    let instance = representation(ResourceType::ContentInstance, &attributes);
+    let carried = vec![("representation", Value::Resource(Box::new(instance.clone())))];
+    let notify = Body::Message(Struct { name: "Notify", fields: carried });
+    [(Method::Create, Body::Representation(instance)), (Method::Notify, notify)].map(|(method, body)| {
+        let request = fixture::request(method, "applications/a/containers/e/contentInstances", body);
+        send(&policy(), request).map(drop).map_err(|refusal| {
+            assert_eq!(refusal.status, StatusCode::BadRequest, "{}", refusal.info);
+            refusal.info.split(':').next().unwrap_or_default().to_owned()
+        })
+    })
+}
+
+#[test]
+fn a_content_type_that_some_protocol_cannot_carry_is_rejected() {
+    let of_length = |length: usize| format!("text/plain;x={}", "a".repeat(length - 13));
+    for valid in ["text/plain; charset=utf-8", &of_length(1_024)] {
+        assert_eq!(stored_both_ways(valid, None), [Ok(()), Ok(())], "{valid}");
+    }
+    for invalid in ["text/plain\n", "text/\u{0}", "text/\u{85}", "text/\u{ffff}", &of_length(1_025)] {
+        let rejected = |name: &str| [Err(name.to_owned()), Err(name.to_owned())];
+        assert_eq!(stored_both_ways(invalid, None), rejected("contentType"), "{invalid:?}");
+        let listed = ("contentTypes", Value::List(vec![invalid.to_owned()]));
+        assert_eq!(stored_both_ways("text/plain", Some(listed)), rejected("contentTypes"), "{invalid:?}");
+    }
+}
+
+#[test]
+fn the_lists_and_the_metadata_of_an_instance_are_limited() {
+    let list = |name, entry: &str, count| Some((name, Value::List(vec![entry.to_owned(); count])));
+    assert_eq!(stored_both_ways("text/plain", list("searchStrings", "12345", 2)), [Ok(()), Ok(())]);
+    for (name, entry, count) in
+        [("searchStrings", "a", 4), ("searchStrings", "123456", 1), ("contentTypes", "a/b", 5)]
+    {
+        let rejected = [Err(name.to_owned()), Err(name.to_owned())];
+        assert_eq!(stored_both_ways("text/plain", list(name, entry, count)), rejected, "{count} of {entry}");
+    }
+    let created = |bytes| {
+        let [created, _] = stored_both_ways("text/plain", Some(("dgt", text(&"a".repeat(bytes)))));
+        created
+    };
+    assert_eq!([created(65_536), created(65_537)], [Ok(()), Err("dgt".to_owned())]);
+}
+
+#[test]
+fn the_entries_of_all_rules_of_a_policy_are_limited_together() {
+    use crate::onem2m::{extra, policy as rules};
+    let policy = Policy { list_entries_max: 20, ..policy() };
+    let checked = |count| {
+        let rule =
+            rules::Rule { originators: vec!["C*".to_owned(); 20], operations: 2, ..Default::default() };
+        let half = (extra::RULES, rules::stored(&vec![rule; count]));
+        quota::lists(&policy, &representation(ResourceType::AccessRight, &[half]))
+    };
+    assert_eq!(checked(10), Ok(()));
+    let refusal = checked(11).expect_err("too many originators");
+    assert!(refusal.info.contains("220 entries in all its lists, 200 are allowed"), "{}", refusal.info);
+}
