@@ -8,10 +8,14 @@ mod policy;
 mod represent;
 mod subscription;
 mod values;
+pub mod verbatim;
 
 pub use body::{link, set_member_type};
 
 use banyan_model::{Scl, onem2m::id::CseNames};
+
+/// Turns stored JSON of a client into a value.
+type JsonReader = fn(&[u8]) -> Option<serde_json::Value>;
 
 /// The way in which one client is read and answered.
 #[derive(Clone, Copy, Debug)]

@@ -86,7 +86,7 @@ impl Dialect<'_> {
                 Shape::Content => continue,
                 Shape::Creator if raw.get() == "null" => Some(Value::Text(originator.to_owned())),
                 _ if raw.get() == "null" && self.is_old && attribute.create != Mode::Mandatory => None,
-                _ => self.value(attribute, &parsed(name, raw)?)?,
+                _ => self.value(attribute, &parsed(name, raw)?, raw)?,
             };
             if let Some(value) = value {
                 resource.set(attribute.key(resource_type), value);
@@ -129,7 +129,7 @@ impl Dialect<'_> {
                     return Err(Refusal::attribute(name, "cannot be removed"));
                 }
                 Json::Null => None,
-                value => self.value(attribute, &value)?,
+                value => self.value(attribute, &value, raw)?,
             };
             changes.set(attribute.key(resource_type), value.unwrap_or(Value::Empty));
         }
@@ -138,7 +138,7 @@ impl Dialect<'_> {
     }
 
     /// Reads the value of an attribute; `None` for one that means the same as none.
-    fn value(&self, attribute: &Attribute, value: &Json) -> Result<Option<Value>, Refusal> {
+    fn value(&self, attribute: &Attribute, value: &Json, raw: &RawValue) -> Result<Option<Value>, Refusal> {
         let name = attribute.name;
         Ok(Some(match attribute.shape {
             Shape::Text => Value::Text(text(name, value)?.to_owned()),
@@ -155,7 +155,7 @@ impl Dialect<'_> {
             },
             Shape::List | Shape::References => return self.list(attribute, value),
             Shape::Json if value.is_null() => return Err(Refusal::attribute(name, "is null")),
-            Shape::Json => Value::Text(value.to_string()),
+            Shape::Json => Value::Text(raw.get().to_owned()),
             Shape::Creator => {
                 return Err(Refusal::attribute(
                     name,
@@ -255,7 +255,10 @@ pub fn link(resource: &mut Representation) {
         (extra::MEMBER_POLICIES, "membersContentAccessRightID"),
         (extra::TARGETS, "contact"),
     ] {
-        if let Some(value) = first(resource, name) {
+        // A subscription has no accessRightID.
+        if let Some(value) =
+            first(resource, name).filter(|_| resource.resource_type.attribute(attribute).is_some())
+        {
             resource.set(attribute, value);
         }
     }

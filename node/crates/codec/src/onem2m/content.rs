@@ -1,7 +1,7 @@
 //! `con` and `cnf` of an instance. It is stored as ETSI clients want it: the octets, and their media type.
 
 use super::{
-    Dialect,
+    Dialect, JsonReader,
     body::{Attributes, parsed},
     values::is_writable,
 };
@@ -10,8 +10,18 @@ use banyan_model::{
     onem2m::extra,
     value::{Content, ContentForm},
 };
-use base64::{Engine, prelude::BASE64_STANDARD};
+use base64::{
+    Engine, alphabet,
+    engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig},
+    prelude::BASE64_STANDARD,
+};
 use serde_json::Value as Json;
+
+/// Base64 with or without padding.
+const LENIENT_BASE64: GeneralPurpose = GeneralPurpose::new(
+    &alphabet::STANDARD,
+    GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
+);
 
 impl Dialect<'_> {
     /// Sets the content of a new instance. `cnf` is kept only if it does not follow from the content.
@@ -31,16 +41,19 @@ impl Dialect<'_> {
         }
         let value = parsed("con", raw)?;
         let default = if value.is_object() || value.is_array() { "application/json" } else { "text/plain" };
-        let content_type = Some(media_type.unwrap_or(default).to_owned());
-        let is_json = !value.is_string();
-        let bytes = match value {
-            Json::String(text) if is_base64(format) => BASE64_STANDARD
-                .decode(text)
-                .map_err(|_| Refusal::attribute("con", "is no Base64, as cnf says"))?,
-            Json::String(text) => text.into_bytes(),
-            // As it was sent, with all the digits of its numbers.
-            _ => raw.get().as_bytes().to_vec(),
+        let media_type = media_type.unwrap_or(default);
+        // As it was sent, with all the digits of its numbers.
+        let as_sent = || raw.get().as_bytes().to_vec();
+        let (media_type, bytes, is_json) = match value {
+            Json::String(text) if is_base64(format) => match decode_base64(text) {
+                Some(bytes) => (media_type, bytes, false),
+                // Only the other protocols need it decoded. They get the JSON string instead.
+                None => ("application/json", as_sent(), true),
+            },
+            Json::String(text) => (media_type, text.into_bytes(), false),
+            _ => (media_type, as_sent(), true),
         };
+        let content_type = Some(media_type.to_owned());
         let form = if std::str::from_utf8(&bytes).is_ok_and(is_writable) {
             ContentForm::Text
         } else {
@@ -59,11 +72,9 @@ impl Dialect<'_> {
 }
 
 /// Returns `con` and `cnf` of an instance.
-pub(super) fn shown(instance: &Representation, content: &Content) -> (Json, String) {
+pub(super) fn shown(instance: &Representation, content: &Content, read: JsonReader) -> (Json, String) {
     let format = instance.text("cnf").map_or_else(|| format_of(content), str::to_owned);
-    let value = extra::is_set(instance, extra::IS_JSON)
-        .then(|| serde_json::from_slice(&content.bytes).ok())
-        .flatten();
+    let value = extra::is_set(instance, extra::IS_JSON).then(|| read(&content.bytes)).flatten();
     let value = value.unwrap_or_else(|| match std::str::from_utf8(&content.bytes) {
         Ok(text) if !is_base64(&format) => text.into(),
         _ => BASE64_STANDARD.encode(&content.bytes).into(),
@@ -77,6 +88,12 @@ fn format_of(Content { content_type, bytes, .. }: &Content) -> String {
     // Parameters would end the media type here.
     let media_type = media_type.split([';', ':']).next().unwrap_or_default().trim();
     [media_type, if std::str::from_utf8(bytes).is_ok() { ":0" } else { ":2" }].concat()
+}
+
+/// Many encoders break their output into lines, as MIME does.
+fn decode_base64(mut text: String) -> Option<Vec<u8>> {
+    text.retain(|c| !c.is_ascii_whitespace());
+    LENIENT_BASE64.decode(text).ok()
 }
 
 /// Encoding 1 is Base64 of a text, 2 of octets; a class of security may follow.

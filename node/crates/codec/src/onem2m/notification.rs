@@ -1,6 +1,6 @@
 //! The bodies of notifications (docs/standard/onem2m/procedures.md 4).
 
-use super::Dialect;
+use super::{Dialect, JsonReader, represent::parse, verbatim};
 use banyan_model::{
     Path, Representation,
     onem2m::{
@@ -13,8 +13,19 @@ use serde_json::{Value as Json, json};
 
 impl Dialect<'_> {
     /// Returns the notification of events: `m2m:agn` for a batch, else `m2m:sgn` of the first.
+    ///
+    /// JSON that a client stored is parsed, which rounds long numbers. Deliveries use [`Dialect::verbatim_notification`].
     pub fn notification(&self, events: &[Event], is_batch: bool) -> Json {
-        let mut notifications = events.iter().map(|event| self.of_event(event));
+        self.of_events(events, is_batch, parse)
+    }
+
+    /// Like [`Dialect::notification`], with the JSON of clients as placeholders for [`verbatim::to_text`].
+    pub fn verbatim_notification(&self, events: &[Event], is_batch: bool) -> Json {
+        self.of_events(events, is_batch, verbatim::wrap)
+    }
+
+    fn of_events(&self, events: &[Event], is_batch: bool, read: JsonReader) -> Json {
+        let mut notifications = events.iter().map(|event| self.of_event(event, read));
         if is_batch {
             json!({ "m2m:agn": { "m2m:sgn": notifications.collect::<Vec<_>>() } })
         } else {
@@ -27,7 +38,7 @@ impl Dialect<'_> {
         json!({ "m2m:sgn": { "sur": self.reference(subscription, root_name), "vrq": true, "cr": creator } })
     }
 
-    fn of_event(&self, event: &Event) -> Json {
+    fn of_event(&self, event: &Event, read: JsonReader) -> Json {
         let subscription = &event.subscription;
         let root_name = subscription.text(extra::ROOT_NAME);
         let mut notification = json!({ "sur": self.reference(&self.path_of(subscription), root_name) });
@@ -38,7 +49,7 @@ impl Dialect<'_> {
             notification["sud"] = true.into();
             return notification;
         };
-        let representation = match (subscription.long("nct"), self.representation(view)) {
+        let representation = match (subscription.long("nct"), self.represent(view, read)) {
             (Some(3), _) | (_, None) => {
                 json!({ "m2m:uri": self.reference(&self.path_of(view), view.text(extra::NAME).or(root_name)) })
             }

@@ -110,15 +110,44 @@ impl Dialect<'_> {
         Ok(Context { windows, networks })
     }
 
+    /// Makes the absolute ids in the rules of a policy, or of a change to one, effective if they name `provider` or match it.
+    /// Without this call every absolute id is another provider's, and grants nothing here.
+    pub fn localize_rules(&self, provider: &str, policy: &mut Representation) {
+        for (_, extra, permissions) in HALVES {
+            let Some(mut rules) = policy::read(policy, extra) else { continue };
+            for rule in &mut rules {
+                let sent = std::mem::take(&mut rule.originators);
+                rule.originators = sent.into_iter().flat_map(|one| self.localized(provider, one)).collect();
+            }
+            policy.set(extra, policy::stored(&rules));
+            policy.set(permissions, policy::permissions(self.scl, &rules));
+        }
+    }
+
+    fn localized(&self, provider: &str, originator: String) -> Vec<String> {
+        let is_ours = |pattern: &str| fits(&pattern.to_ascii_lowercase(), &provider.to_ascii_lowercase());
+        if !id::provider_of(&originator).is_some_and(is_ours) {
+            return vec![originator];
+        }
+        match id::within_provider(&originator) {
+            // A provider alone stands for all its AEs and CSEs (TS-0003 7.1.3).
+            all if all == originator => ["*", "/*", "/*/*"].map(str::to_owned).into(),
+            local => self.originators(local),
+        }
+    }
+
     /// Returns an entry of `acor` as a rule has it. A pattern over CSEs may stand for applications of this one, too.
     fn originators(&self, sent: &str) -> Vec<String> {
-        let path = id::path_of(sent.rsplit('/').next().unwrap_or_default());
+        if id::provider_of(sent).is_some() {
+            return vec![sent.to_owned()];
+        }
+        let at_this_cse =
+            sent.strip_prefix('/').and_then(|rest| rest.strip_prefix(&self.names.id)?.strip_prefix('/'));
         let is_group =
             |path: &_| address::steps(path).is_some_and(|steps| matches!(steps.last(), Some(("groups", _))));
-        if let Some(group) = path.filter(is_group) {
+        if let Some(group) = id::path_of(at_this_cse.unwrap_or(sent)).filter(is_group) {
             return vec![self.scl.address(&group)];
         }
-        let sent = id::within_provider(sent);
         if !sent.contains('*') {
             let entity = id::entity(self.scl, self.names, sent).filter(|_| sent != EVERYBODY);
             return vec![

@@ -1,6 +1,6 @@
 //! Representations of resources, and their addresses.
 
-use super::{Dialect, content};
+use super::{Dialect, JsonReader, content, verbatim};
 use banyan_model::{
     Path, Representation, Timestamp, Value,
     onem2m::{
@@ -50,7 +50,25 @@ impl Dialect<'_> {
     }
 
     /// Returns the path of a view, the name of its type, as `m2m:cnt`, and its attributes; `None` if oneM2M has no such type.
+    ///
+    /// JSON that a client stored is parsed, which rounds long numbers. Responses use [`Dialect::verbatim_representation`].
     pub fn representation(&self, view: &Representation) -> Option<(Path, String, Map<String, Json>)> {
+        self.represent(view, parse)
+    }
+
+    /// Like [`Dialect::representation`], with the JSON of clients as placeholders for [`verbatim::to_text`].
+    pub fn verbatim_representation(
+        &self,
+        view: &Representation,
+    ) -> Option<(Path, String, Map<String, Json>)> {
+        self.represent(view, verbatim::wrap)
+    }
+
+    pub(super) fn represent(
+        &self,
+        view: &Representation,
+        read: JsonReader,
+    ) -> Option<(Path, String, Map<String, Json>)> {
         let ShownResource { of, path, attributes } = ShownResource::new(self.scl, &self.names.id, view)?;
         let mut shown = Map::new();
         for (name, value) in attributes {
@@ -58,7 +76,7 @@ impl Dialect<'_> {
                 Value::Text(json)
                     if of.attribute(name).is_some_and(|attribute| attribute.shape == Shape::Json) =>
                 {
-                    serde_json::from_str(&json).ok()?
+                    read(json.as_bytes())?
                 }
                 Value::Text(text) => text.into(),
                 Value::Long(number) => number.into(),
@@ -68,7 +86,7 @@ impl Dialect<'_> {
                 Value::List(texts) => texts.into(),
                 Value::Struct(permissions) => self.rules(&permissions),
                 Value::Content(stored) => {
-                    let (value, format) = content::shown(view, &stored);
+                    let (value, format) = content::shown(view, &stored, read);
                     shown.insert("cnf".to_owned(), format.into());
                     value
                 }
@@ -87,4 +105,8 @@ impl Dialect<'_> {
             None => resource_id(path),
         }
     }
+}
+
+pub(super) fn parse(text: &[u8]) -> Option<Json> {
+    serde_json::from_slice(text).ok()
 }

@@ -44,6 +44,7 @@ fn a_content_is_stored_as_octets_and_shown_as_it_was_sent() {
         (json!({ "con": "{}", "cnf": "application/json" }), "application/json", b"{}", "application/json"),
         (json!({ "con": "/wA=", "cnf": "image/png:2" }), "image/png", b"\xff\x00", "image/png:2"),
         (json!({ "con": "aGk=", "cnf": "text/plain:1" }), "text/plain", b"hi", "text/plain:1"),
+        (json!({ "con": "_-8=", "cnf": "image/png:2" }), "application/json", br#""_-8=""#, "image/png:2"),
         (json!({ "con": "\u{0}" }), "text/plain", b"\0", "text/plain:0"),
     ] {
         let instance = read(true, 4, &json!({ "m2m:cin": sent }).to_string()).expect("an instance");
@@ -51,6 +52,33 @@ fn a_content_is_stored_as_octets_and_shown_as_it_was_sent() {
         assert_eq!((content.content_type.as_deref(), content.bytes.as_ref()), (Some(media_type), octets));
         let shown = shown(instance);
         assert_eq!((&shown["con"], &shown["cnf"], &shown["st"]), (&sent["con"], &json!(format), &json!(2)));
+    }
+}
+
+#[test]
+fn base64_may_have_line_breaks_and_lack_its_padding() {
+    for (is_old, content) in [(false, "aGVs\nbG8=\n"), (true, "aGVs\r\nbG8=\r\n"), (false, "aGVsbG8")] {
+        let body = json!({ "m2m:cin": { "cnf": "image/jpeg:1", "con": content } });
+        let instance = read(is_old, 4, &body.to_string()).expect("an instance");
+        let Some(Value::Content(stored)) = instance.get("content") else { panic!("{body}") };
+        assert_eq!((stored.content_type.as_deref(), &stored.bytes[..]), (Some("image/jpeg"), &b"hello"[..]));
+        assert_eq!(shown(instance)["con"], "aGVsbG8=");
+    }
+}
+
+#[test]
+fn json_of_a_client_is_returned_with_its_digits_and_its_order() {
+    for sent in
+        ["89014103211118510720", "1.10", r#"{"z":0.12345678901234567890,"a":[1E2]}"#, r#"{"\u0000":"}"}"#]
+    {
+        let body = format!(r#"{{"m2m:cin":{{"con":{sent},"conr":{sent}}}}}"#);
+        let mut instance = read(false, 4, &body).expect("an instance");
+        instance.set(extra::ADDRESS, Value::Text("/m2m/containers/c/contentInstances/i".to_owned()));
+        let (_, _, attributes) =
+            with(false, |dialect| dialect.verbatim_representation(&instance)).expect("an instance");
+        assert!(verbatim::equals(&attributes["con"], &serde_json::from_str(sent).expect("JSON")));
+        let text = verbatim::to_text(&json!([attributes]));
+        assert!(text.contains(&format!(r#""con":{sent},"conr":{sent},"#)), "{text}");
     }
 }
 
@@ -109,6 +137,35 @@ fn an_originator_of_a_rule_means_no_more_than_it_says() {
 }
 
 #[test]
+fn an_absolute_originator_counts_only_if_it_names_this_provider() {
+    let effective = |originator: &str| {
+        let rules = json!({ "acr": [{ "acop": 2, "acor": [originator] }] });
+        let body = json!({ "m2m:acp": { "pv": rules, "pvs": rules } });
+        let mut right = read(false, 1, &body.to_string()).expect("a policy");
+        with(false, |dialect| dialect.localize_rules("acme.example", &mut right));
+        let rule = policy::read(&right, extra::RULES).expect("rules").remove(0);
+        let has_group = with(false, |dialect| rule.groups(dialect.scl).count() > 0);
+        (rule.names("Cb"), has_group)
+    };
+    for local in ["//acme.example/*/*", "//ACME.example/id-in/Cb", "//*.example/id-in/C*", "//acme.example"] {
+        assert_eq!(effective(local), (true, false), "{local}");
+    }
+    for group in ["g.staff", "/id-in/g.staff", "//acme.example/id-in/g.staff"] {
+        assert_eq!(effective(group), (false, true), "{group}");
+    }
+    for foreign in [
+        "//partner.example/*/*",
+        "//partner.example/id-in/Cb",
+        "//partner.example",
+        "//acme.example.net/*/*",
+        "//partner.example/id-in/g.staff",
+        "/id-gw/g.staff",
+    ] {
+        assert_eq!(effective(foreign), (false, false), "{foreign}");
+    }
+}
+
+#[test]
 fn a_refusal_names_the_cause() {
     let rule = |rule: &str| format!(r#"{{"m2m:acp":{{"pv":{{}},"pvs":{{"acr":[{rule}]}}}}}}"#);
     let subscription = |more: &str| format!(r#"{{"m2m:sub":{{"nu":["http://a/n"],{more}}}}}"#);
@@ -128,7 +185,6 @@ fn a_refusal_names_the_cause() {
         (3, r#"{"m2m:cnt":{"lbl":["\u0001"]}}"#, "control character"),
         (2, r#"{"m2m:ae":{"api":"Na","rr":true}}"#, "srv: is missing"),
         (4, r#"{"m2m:cin":{"cnf":"text/plain:0"}}"#, "con: is missing"),
-        (4, r#"{"m2m:cin":{"con":"?","cnf":"text/plain:1"}}"#, "Base64"),
         (4, r#"{"m2m:cin":{"con":"1","et":"tomorrow"}}"#, "et:"),
         (13, r#"{"m2m:bat":{"mgd":1003,"btl":1,"bts":1}}"#, "mgd:"),
         (1, &rule(""), "pvs: needs a rule"),

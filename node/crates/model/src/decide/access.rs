@@ -10,6 +10,7 @@ use crate::{
     onem2m::{
         extra,
         policy::{self, Circumstances},
+        types::number,
     },
     route,
     value::Struct,
@@ -75,7 +76,7 @@ pub enum GoverningRight {
     SelfPermissions(Box<Representation>),
     /// The default access right (TS 102 921 10.3.2.7).
     Default(DefaultRight),
-    /// For a subscription: its creator may do everything; others may RETRIEVE it if they hold DELETE on the
+    /// For a subscription of ETSI M2M: its creator may do everything; others may RETRIEVE it if they hold DELETE on the
     /// subscribed-to resource.
     Creator {
         /// The creator.
@@ -262,8 +263,16 @@ pub fn judge_in<'a, E>(
     if entity == scl.base {
         return Ok(Decision::granted(DecisionReason::Scl));
     }
-    RightsCheck { scl, entity: &entity, circumstances, find, lookups_left: HOLDERS_MAX }
-        .decide(governing, resolved, flag)
+    let mut check = RightsCheck { scl, entity: &entity, circumstances, find, lookups_left: HOLDERS_MAX };
+    let decision = check.decide(governing, resolved, flag)?;
+    // oneM2M requires CREATE and RETRIEVE for a new subscription (TS-0004 7.4.8.2.1). ETSI M2M asks for READ only.
+    let subscribes =
+        flag == Flag::Create && matches!(circumstances.creation, Some((_, number::SUBSCRIPTION)));
+    if !subscribes || decision.outcome.is_err() {
+        return Ok(decision);
+    }
+    check.lookups_left = HOLDERS_MAX;
+    check.decide(governing, resolved, Flag::Read)
 }
 
 /// A decision and its reason.

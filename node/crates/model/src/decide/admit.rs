@@ -14,7 +14,7 @@ use crate::{
     group::MEMBERS_CONTENT,
     index,
     key::Key,
-    onem2m::extra,
+    onem2m::{event, extra},
     onem2m_request::Purpose,
     readings::READINGS,
     record::{self, InstancesState, Resource},
@@ -215,6 +215,8 @@ fn admission<V: TreeView>(
         // Creating or deleting an entry of an attribute changes the resource that has the attribute.
         (Target::Attribute { .. }, Method::Create | Method::Delete) => Flag::Write,
         _ if request.purpose() == Some(Purpose::Contact) => Flag::Notify,
+        // For a subscription, `access` requires READ as well.
+        (_, Method::Create) if request.onem2m.is_some() => Flag::Create,
         (_, method) => flag(method, resource_type),
     };
     if let Target::Apoc { .. } = target {
@@ -233,7 +235,11 @@ fn admission<V: TreeView>(
         && let Some(resource) = tree.resource(&path)?
         && let uris @ [_, ..] = policies(&resource.representation, extra::POLICIES).as_slice()
     {
-        let otherwise = default_right(tree, &path, &resource.representation)?;
+        let otherwise = if resource_type == ResourceType::Subscription {
+            creator_only(&resource)
+        } else {
+            default_right(tree, &path, &resource.representation)?
+        };
         let governing =
             GoverningRight::Policies { uris: uris.to_vec(), privileges: Privileges::OverItself, otherwise };
         return Ok(Admission { target, governing, flag });
@@ -310,7 +316,8 @@ pub fn governing<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Governi
     }
 }
 
-fn governing_of<V: TreeView>(
+/// Like [`governing`], for a resource that has been read already.
+pub(crate) fn governing_of<V: TreeView>(
     tree: &Tree<'_, V>,
     path: &Path,
     resource: &Resource,
@@ -322,6 +329,16 @@ fn governing_of<V: TreeView>(
         (ResourceType::Subscriptions, Some(watched)) => governing(tree, &watched),
         // execInstances have no accessRightID, like contentInstances.
         (ResourceType::ExecInstances, Some(command)) => governing(tree, &command),
+        // A subscription follows the standard that created it.
+        (ResourceType::Subscription, _) if event::is_subscription(&resource.representation) => {
+            let uris = policies(&resource.representation, extra::POLICIES);
+            let otherwise = creator_only(resource);
+            Ok(if uris.is_empty() {
+                GoverningRight::Default(otherwise)
+            } else {
+                GoverningRight::Policies { uris, privileges: Privileges::OverOthers, otherwise }
+            })
+        }
         (ResourceType::Subscription, Some(collection)) => Ok(GoverningRight::Creator {
             creator: Entity(resource.creator.clone()),
             otherwise: Box::new(governing(tree, &collection)?),
@@ -401,6 +418,10 @@ fn owners<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Vec<Entity>, V
 
 fn link<V: TreeView>(tree: &Tree<'_, V>, resource: Option<&Resource>) -> Option<Entity> {
     resource?.representation.text("link").map(|link| tree.scl.normalise(link))
+}
+
+fn creator_only(resource: &Resource) -> DefaultRight {
+    DefaultRight { owners: vec![Entity(resource.creator.clone())], announcer: None }
 }
 
 fn nobody() -> GoverningRight {

@@ -7,7 +7,8 @@
 //! as they are then.
 //!
 //! The caller decides who may know of a candidate, because it can fetch the accessRights: each candidate has its
-//! governing right.
+//! governing right. It can also give its verdict in advance ([`discover_visible`]), which spares a hidden resource from being
+//! compared with the criteria, and the instances of a hidden container from being read.
 
 mod onem2m;
 
@@ -180,8 +181,29 @@ pub fn discover<V: TreeView>(
     from: Option<Cursor>,
     visits: usize,
 ) -> Result<Page, V::Error> {
-    let mut step =
-        Step { tree: Tree::new(view, scl), search, candidates: Vec::new(), visits_left: visits.max(1) };
+    discover_visible(view, scl, search, from, visits, &mut |_| Ok(false))
+}
+
+/// Like [`discover`], without the resources whose right `is_hidden` returns true for.
+///
+/// # Errors
+/// This replica cannot read its own state.
+pub fn discover_visible<V: TreeView>(
+    view: &V,
+    scl: &Scl,
+    search: &Search,
+    from: Option<Cursor>,
+    visits: usize,
+    is_hidden: &mut dyn FnMut(&GoverningRight) -> Result<bool, V::Error>,
+) -> Result<Page, V::Error> {
+    let mut step = Step {
+        tree: Tree::new(view, scl),
+        search,
+        is_hidden,
+        last_verdict: None,
+        candidates: Vec::new(),
+        visits_left: visits.max(1),
+    };
     let from = from.unwrap_or_default();
     let first = usize::try_from(from.stage).unwrap_or(usize::MAX);
     let mut place = Place { after: (!from.after.is_empty()).then_some(from.after), instance: from.instance };
@@ -214,14 +236,30 @@ struct Place {
     instance: u64,
 }
 
-struct Step<'a, V> {
+struct Step<'a, V: TreeView> {
     tree: Tree<'a, V>,
     search: &'a Search,
+    is_hidden: &'a mut dyn FnMut(&GoverningRight) -> Result<bool, V::Error>,
+    /// The last right that `is_hidden` was asked about, and its verdict. Neighbours in the index mostly share their right.
+    last_verdict: Option<(GoverningRight, bool)>,
     candidates: Vec<Candidate>,
     visits_left: usize,
 }
 
 impl<V: TreeView> Step<'_, V> {
+    /// Returns the right, unless it hides its resources.
+    fn unless_hidden(&mut self, governing: GoverningRight) -> Result<Option<GoverningRight>, V::Error> {
+        let is_hidden = match &self.last_verdict {
+            Some((last, is_hidden)) if *last == governing => *is_hidden,
+            _ => {
+                let is_hidden = (self.is_hidden)(&governing)?;
+                self.last_verdict = Some((governing.clone(), is_hidden));
+                is_hidden
+            }
+        };
+        Ok((!is_hidden).then_some(governing))
+    }
+
     /// Checks the resources with a term.
     fn index(&mut self, term: Term<'_>, after: Option<Vec<u8>>) -> Result<Option<Place>, V::Error> {
         let (entries, is_all) = self.entries(term, after.as_deref(), self.visits_left)?;
@@ -251,14 +289,21 @@ impl<V: TreeView> Step<'_, V> {
             return Ok(Some(Place { after, instance }));
         }
         while self.visits_left > 0 {
-            let (entries, _) = self.entries(Term::Type(of), after.as_deref(), 1)?;
-            let Some((key, container)) = entries.into_iter().next() else { return Ok(None) };
-            self.visits_left -= 1;
-            after = Some(key);
-            if container.is_below_or_at(&self.search.prefix)
-                && let Some(instance) = self.instances(&container, 1)?
-            {
-                return Ok(Some(Place { after, instance }));
+            let (entries, is_all) = self.entries(Term::Type(of), after.as_deref(), self.visits_left)?;
+            for (key, container) in entries {
+                if self.visits_left == 0 {
+                    return Ok(Some(Place { after, instance: 0 }));
+                }
+                self.visits_left -= 1;
+                after = Some(key);
+                if container.is_below_or_at(&self.search.prefix)
+                    && let Some(instance) = self.instances(&container, 1)?
+                {
+                    return Ok(Some(Place { after, instance }));
+                }
+            }
+            if is_all {
+                return Ok(None);
             }
         }
         Ok(Some(Place { after, instance: 0 }))
@@ -267,6 +312,9 @@ impl<V: TreeView> Step<'_, V> {
     /// Checks the instances of a container from a sequence on; returns the sequence to continue with.
     fn instances(&mut self, container: &Path, from: u64) -> Result<Option<u64>, V::Error> {
         let Some(state) = self.tree.instances(container)?.filter(|state| state.count > 0) else {
+            return Ok(None);
+        };
+        let Some(governing) = self.unless_hidden(admit::governing(&self.tree, container)?)? else {
             return Ok(None);
         };
         let criteria = &self.search.criteria;
@@ -313,7 +361,7 @@ impl<V: TreeView> Step<'_, V> {
         }
         self.visits_left = visits_left;
         for instance in selected {
-            self.report_instance(container, &instance)?;
+            self.report_instance(container, &instance, governing.clone())?;
         }
         Ok(next)
     }
@@ -348,17 +396,20 @@ impl<V: TreeView> Step<'_, V> {
         if !path.is_below_or_at(&self.search.prefix) {
             return Ok(());
         }
-        let Some(resource) = self.tree.resource(path)? else {
-            // Every indexed resource exists, because both records are written by the same command.
-            return Err(self.tree.view.corrupt(&Key::resource(path).bytes));
+        let tree = Tree::new(self.tree.view, self.tree.scl);
+        // Every indexed resource exists, because both records are written by the same command.
+        let missing = || tree.view.corrupt(&Key::resource(path).bytes);
+        let resource = tree.resource(path)?.ok_or_else(missing)?;
+        if self.search.filter.is_none() && !selects(&self.search.criteria, &resource) {
+            return Ok(());
+        }
+        let Some(governing) = self.unless_hidden(admit::governing_of(&tree, path, &resource)?)? else {
+            return Ok(());
         };
         if let Some(filter) = &self.search.filter {
-            return self.consider(filter, &view::of_resource(&self.tree, resource)?, path);
+            return self.consider(filter, &view::of_resource(&tree, resource)?, governing);
         }
-        if selects(&self.search.criteria, &resource) {
-            let governing = admit::governing(&self.tree, path)?;
-            self.candidates.push(Candidate { uri: reported_uri(self.tree.scl, &resource), governing });
-        }
+        self.candidates.push(Candidate { uri: reported_uri(tree.scl, &resource), governing });
         Ok(())
     }
 
@@ -373,21 +424,28 @@ impl<V: TreeView> Step<'_, V> {
             None => self.tree.pointer(&Key::instance_id(&container, id))?,
         };
         let Some(sequence) = sequence else { return Ok(()) };
+        let Some(governing) = self.unless_hidden(admit::governing(&self.tree, &container)?)? else {
+            return Ok(());
+        };
         match self.tree.instance(&container, sequence)? {
             Some(instance) if selects_instance(&self.search.criteria, &instance) => {
-                self.report_instance(&container, &instance)
+                self.report_instance(&container, &instance, governing)
             }
             _ => Ok(()),
         }
     }
 
-    fn report_instance(&mut self, container: &Path, instance: &Instance) -> Result<(), V::Error> {
+    fn report_instance(
+        &mut self,
+        container: &Path,
+        instance: &Instance,
+        governing: GoverningRight,
+    ) -> Result<(), V::Error> {
         if let Some(filter) = &self.search.filter {
-            return self.consider(filter, &view::of_instance(self.tree.scl, container, instance), container);
+            return self.consider(filter, &view::of_instance(self.tree.scl, container, instance), governing);
         }
         let path = container.child("contentInstances").child(instance.id.as_str());
         if path.is_below_or_at(&self.search.prefix) {
-            let governing = admit::governing(&self.tree, container)?;
             self.candidates.push(Candidate { uri: self.tree.scl.address(&path), governing });
         }
         Ok(())

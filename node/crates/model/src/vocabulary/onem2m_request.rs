@@ -3,6 +3,12 @@
 use bytes::Bytes;
 use std::net::IpAddr;
 
+/// The `info` of a PERMISSION_DENIED for an originator that holds some other permission on the target, and so may know that it
+/// exists. For all other originators `info` is empty.
+pub const LACKS_OPERATION: &str = "the originator has no permission for this operation";
+/// The `info` of an empty search result if the originator has no permission at all on the target of the search.
+pub const HIDDEN_TARGET: &str = "the originator has no permission on the target";
+
 /// The part of a request that only oneM2M has.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct OneM2mRequest {
@@ -23,7 +29,7 @@ pub struct OneM2mRequest {
     pub note: Bytes,
 }
 
-/// The question of a request. All but the first are a RETRIEVE.
+/// The question of a request. All but `Operation` and `Location` are always a RETRIEVE.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Purpose {
     /// The method, on the target.
@@ -31,7 +37,8 @@ pub enum Purpose {
     Operation,
     /// The resources below the target that match the filter.
     Search,
-    /// Path and type of the target. It needs no right: oneM2M tells a stranger that a resource exists.
+    /// Path and type of the target. As a RETRIEVE, it needs any permission on the target; with another method, it needs the
+    /// permission for that method, and changes nothing.
     Location,
     /// The resource that has `root_name`. The target is the place of that name.
     Name,

@@ -8,7 +8,7 @@ use crate::{
     Representation, StatusCode,
     onem2m::{
         extra, id,
-        policy::{self, NOTIFY, OPERATIONS, Rule},
+        policy::{self, NOTIFY, OPERATIONS, StoredRule},
     },
 };
 
@@ -33,8 +33,8 @@ impl<E> RightsCheck<'_, E> {
             Privileges::OverOthers => (extra::RULES, "permissions"),
             Privileges::OverItself => (extra::SELF_RULES, "selfPermissions"),
         };
-        match policy::read(access_right, rules) {
-            Some(rules) => self.by_rules(&rules, flag),
+        match policy::borrow(access_right, rules) {
+            Some(rules) => self.by_rules(rules, flag),
             None => self.by_permissions(access_right.get(permissions), flag),
         }
     }
@@ -65,16 +65,20 @@ impl<E> RightsCheck<'_, E> {
         })
     }
 
-    fn by_rules(&mut self, rules: &[Rule], flag: Flag) -> Result<Decision<'static>, E> {
+    fn by_rules<'r>(
+        &mut self,
+        rules: impl Iterator<Item = StoredRule<'r>>,
+        flag: Flag,
+    ) -> Result<Decision<'static>, E> {
         let operation =
             OPERATIONS.iter().find(|(name, _)| *name == flag.name()).map_or(NOTIFY, |(_, number)| *number);
         let originator = id::originator(self.scl, self.entity);
         let mut is_known = false;
-        for (at, rule) in rules.iter().enumerate() {
-            let allows = rule.allows(operation, self.circumstances);
+        for (at, rule) in rules.enumerate() {
+            let allows = rule.terms.allows(operation, self.circumstances);
             // A rule whose conditions do not hold does not even tell that the resource exists.
-            let tells = !is_known && rule.allows(rule.operations, self.circumstances);
-            if (allows || tells) && (rule.names(&originator) || self.is_in_group(rule)?) {
+            let tells = !is_known && rule.terms.allows(rule.terms.operations, self.circumstances);
+            if (allows || tells) && (rule.names(&originator) || self.is_in_group(&rule)?) {
                 if allows {
                     return Ok(Decision::granted(DecisionReason::Rule(at + 1)));
                 }
@@ -85,7 +89,7 @@ impl<E> RightsCheck<'_, E> {
         Ok(if is_known { Decision { outcome: Err(denied()), because } } else { Decision::hidden(because) })
     }
 
-    fn is_in_group(&mut self, rule: &Rule) -> Result<bool, E> {
+    fn is_in_group(&mut self, rule: &StoredRule<'_>) -> Result<bool, E> {
         for group in rule.groups(self.scl) {
             if self.leads_to(group)? {
                 return Ok(true);

@@ -2,7 +2,8 @@
 
 use super::{Candidate, Stage, Step, holds_instances};
 use crate::{
-    Path, Representation, ResourceType, TreeView, Value, admit,
+    Path, Representation, ResourceType, TreeView, Value,
+    access::GoverningRight,
     index::{self, Term},
     key::{Key, Range},
     onem2m::{
@@ -77,12 +78,12 @@ pub(super) fn stages<'a>(filter: &'a Filter, prefix: &Path) -> Vec<Stage<'a>> {
 }
 
 impl<V: TreeView> Step<'_, V> {
-    /// Reports a resource if it matches. `governed`: the resource whose right holds for it.
+    /// Reports a resource if it matches.
     pub(super) fn consider(
         &mut self,
         filter: &Filter,
         view: &Representation,
-        governed: &Path,
+        governing: GoverningRight,
     ) -> Result<(), V::Error> {
         let Some(shown) = ShownResource::new(self.tree.scl, "", view) else { return Ok(()) };
         if !self.is_in_reach(filter, &shown.path, 0)
@@ -93,7 +94,7 @@ impl<V: TreeView> Step<'_, V> {
         }
         let root_name = view::root_name(&self.tree, &shown.path)?;
         let uri = Match { number: shown.of.number, path: shown.path, root_name }.to_string();
-        self.candidates.push(Candidate { uri, governing: admit::governing(&self.tree, governed)? });
+        self.candidates.push(Candidate { uri, governing });
         Ok(())
     }
 

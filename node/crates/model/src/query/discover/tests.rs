@@ -191,3 +191,19 @@ fn any_flag_makes_a_resource_visible() {
     assert_eq!(sees("/m2m/applications/c"), [""; 0]);
     assert_eq!(sees("/m2m").len(), 5);
 }
+
+#[test]
+fn the_instances_of_a_hidden_container_are_not_visited() {
+    let mut operations = vec![create("containers/c", ResourceType::Container, &[])];
+    operations.extend((0..50).map(|number| instance("containers/c", &format!("i{number}"), "1", "")));
+    let memory = apply_all(operations);
+    let filter = Filter::new(vec![("fu".to_owned(), "1".to_owned())]).expect("a filter");
+    let search = Search::by_filter(Path::scl_base(), filter);
+    let step = |is_hidden| {
+        let page = discover_visible(&memory, &scl(), &search, None, 10, &mut |_| Ok(is_hidden));
+        let Page { candidates, next } = page.expect("memory reads");
+        (candidates.len(), next.is_some())
+    };
+    assert_eq!(step(false), (9, true));
+    assert_eq!(step(true), (0, false));
+}

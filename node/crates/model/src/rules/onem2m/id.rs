@@ -172,10 +172,11 @@ pub fn originator(scl: &Scl, entity: &str) -> String {
 }
 
 /// Returns the entity that an originator means; `None` if the text has no form of one. An id that is no AE-ID counts as that
-/// of an application, as it does in `From`.
+/// of an application, as it does in `From`. An absolute id is another provider's and means no entity here; callers remove
+/// their own provider first ([`without_provider`]).
 pub fn entity(scl: &Scl, names: &CseNames, originator: &str) -> Option<Entity> {
     let application = |stem: &str| application_id(stem).unwrap_or_else(|| stem.to_owned());
-    let parts: Vec<&str> = within_provider(originator).split('/').collect();
+    let parts: Vec<&str> = originator.split('/').collect();
     let segments = match parts.as_slice() {
         [ADMINISTRATOR] => Vec::new(),
         ["", cse] | ["", cse, ADMINISTRATOR] if *cse == names.id => Vec::new(),
@@ -183,6 +184,7 @@ pub fn entity(scl: &Scl, names: &CseNames, originator: &str) -> Option<Entity> {
         ["", cse, stem] if *cse == names.id => vec!["applications".to_owned(), application(stem)],
         // Such an AE-ID is unique at the provider.
         ["", stem] if stem.starts_with('S') => vec!["applications".to_owned(), application(stem)],
+        ["", "", ..] => return None,
         ["", cse] => vec!["scls".to_owned(), (*cse).to_owned()],
         ["", cse, stem] => {
             vec!["scls".to_owned(), (*cse).to_owned(), "applications".to_owned(), application(stem)]
@@ -193,7 +195,22 @@ pub fn entity(scl: &Scl, names: &CseNames, originator: &str) -> Option<Entity> {
     path.is_sound().then(|| Entity(scl.address(&path)))
 }
 
-/// Returns an id or address without the provider before it: `//acme.example.com/id-in` is `/id-in`.
+/// Returns the name of the provider in an absolute id or address: `acme.example.com` for `//acme.example.com/id-in`.
+pub fn provider_of(id: &str) -> Option<&str> {
+    id.strip_prefix("//")?.split('/').next()
+}
+
+/// Returns an id or address without its provider if that is `provider`. Another provider's keeps its prefix.
+pub fn without_provider<'a>(provider: &str, id: &'a str) -> &'a str {
+    if provider_of(id).is_some_and(|named| named.eq_ignore_ascii_case(provider)) {
+        within_provider(id)
+    } else {
+        id
+    }
+}
+
+/// Returns an id or address without the provider before it, whichever that is: `//acme.example.com/id-in` is `/id-in`.
+/// The result is local only if the caller has checked the provider.
 pub fn within_provider(id: &str) -> &str {
     id.strip_prefix("//").and_then(|rest| Some(&rest[rest.find('/')?..])).unwrap_or(id)
 }
@@ -296,7 +313,7 @@ mod tests {
         let scl = crate::fixture::scl();
         let names = CseNames { name: "cse-in".to_owned(), id: "id-in".to_owned() };
         for (forms, address) in [
-            (&["Cmeter", "/id-in/Cmeter", "//acme.example.com/id-in/Cmeter"][..], "/m2m/applications/Cmeter"),
+            (&["Cmeter", "/id-in/Cmeter"][..], "/m2m/applications/Cmeter"),
             (&["Cetsi-meter", "meter"], "/m2m/applications/meter"),
             (&["S1", "/S1"], "/m2m/applications/S1"),
             (&["CAdmin", "/id-in", "/id-in/CAdmin"], "/m2m"),
@@ -310,6 +327,21 @@ mod tests {
         }
         for strange in ["", "/", "a/b", "/gw/a/b", "..", "/id-in/"] {
             assert_eq!(entity(&scl, &names, strange), None, "{strange}");
+        }
+        for foreign in ["//partner.example/id-in/Cmeter", "//partner.example/id-in", "//partner.example"] {
+            assert_eq!(entity(&scl, &names, foreign), None, "{foreign}");
+        }
+    }
+
+    #[test]
+    fn only_our_own_provider_is_removed() {
+        for (id, local) in [
+            ("//acme.example/id-in/Cmeter", "/id-in/Cmeter"),
+            ("//ACME.example/id-in", "/id-in"),
+            ("//acme.example.net/id-in", "//acme.example.net/id-in"),
+            ("/acme.example/Cmeter", "/acme.example/Cmeter"),
+        ] {
+            assert_eq!(without_provider("acme.example", id), local);
         }
     }
 

@@ -92,6 +92,9 @@ fn number_in(collection: &str) -> u32 {
         "applications" => number::AE,
         "scls" => number::REMOTE_CSE,
         "groups" => number::GROUP,
+        "accessRights" => number::POLICY,
+        "attachedDevices" => number::NODE,
+        "mgmtObjs" => number::MGMT_OBJ,
         _ => number::CONTAINER,
     }
 }
@@ -99,11 +102,7 @@ fn number_in(collection: &str) -> u32 {
 impl Rule {
     /// Returns true if an originator is among those of the rule, without its groups.
     pub fn names(&self, originator: &str) -> bool {
-        let is_like = |pattern: &str| {
-            pattern.split('/').count() == originator.split('/').count()
-                && pattern.split('/').zip(originator.split('/')).all(|(pattern, part)| fits(pattern, part))
-        };
-        self.originators.iter().any(|pattern| pattern == EVERYBODY || is_like(pattern))
+        is_among(originator, &self.originators)
     }
 
     /// Returns the addresses of the groups among its originators.
@@ -158,6 +157,60 @@ impl Rule {
     }
 }
 
+/// A stored rule whose originators are borrowed. They are most of a large policy, and every access decision reads them.
+pub(crate) struct StoredRule<'a> {
+    originators: &'a [String],
+    /// The rule without its originators.
+    pub(crate) terms: Rule,
+}
+
+impl<'a> StoredRule<'a> {
+    fn new(rule: &'a Struct) -> StoredRule<'a> {
+        let context = |context: &Struct| Context {
+            windows: texts(context, "actw").to_vec(),
+            networks: texts(context, "acip").to_vec(),
+        };
+        let terms = Rule {
+            originators: Vec::new(),
+            operations: match rule.get("acop") {
+                Some(Value::Long(operations)) => *operations,
+                _ => 0,
+            },
+            contexts: rule.structs("acco").map(context).collect(),
+            child_types: texts(rule, "acod").to_vec(),
+            needs_proof: rule.get("acaf") == Some(&Value::Bool(true)),
+        };
+        StoredRule { originators: texts(rule, "acor"), terms }
+    }
+
+    /// See [`Rule::names`].
+    pub(crate) fn names(&self, originator: &str) -> bool {
+        is_among(originator, self.originators)
+    }
+
+    /// See [`Rule::groups`].
+    pub(crate) fn groups(&self, scl: &'a Scl) -> impl Iterator<Item = &'a str> {
+        self.originators.iter().map(String::as_str).filter(|originator| is_group(scl, originator))
+    }
+}
+
+fn texts<'a>(of: &'a Struct, name: &str) -> &'a [String] {
+    match of.get(name) {
+        Some(Value::List(texts)) => texts,
+        _ => &[],
+    }
+}
+
+fn is_among(originator: &str, patterns: &[String]) -> bool {
+    let is_like = |pattern: &str| {
+        pattern.split('/').count() == originator.split('/').count()
+            && pattern.split('/').zip(originator.split('/')).all(|(pattern, part)| fits(pattern, part))
+    };
+    patterns.iter().any(|pattern| {
+        pattern == originator || pattern == EVERYBODY || pattern.contains('*') && is_like(pattern)
+    })
+}
+
 fn is_group(scl: &Scl, originator: &str) -> bool {
     originator.starts_with(&scl.base) && originator.rsplit('/').nth(1) == Some("groups")
 }
@@ -198,24 +251,17 @@ pub fn stored(rules: &[Rule]) -> Value {
 
 /// Returns the rules that an accessRight has under [`extra::RULES`] or [`extra::SELF_RULES`]; `None` if its permissions decide.
 pub fn read(access_right: &Representation, name: &str) -> Option<Vec<Rule>> {
+    let owned = |rule: StoredRule<'_>| Rule { originators: rule.originators.to_vec(), ..rule.terms };
+    Some(borrow(access_right, name)?.map(owned).collect())
+}
+
+/// Like [`read`], without copying the originators.
+pub(crate) fn borrow<'a>(
+    access_right: &'a Representation,
+    name: &str,
+) -> Option<impl Iterator<Item = StoredRule<'a>>> {
     let Value::Struct(rules) = access_right.get(name)? else { return None };
-    let list = |of: &Struct, name| match of.get(name) {
-        Some(Value::List(texts)) => texts.clone(),
-        _ => Vec::new(),
-    };
-    let context =
-        |context: &Struct| Context { windows: list(context, "actw"), networks: list(context, "acip") };
-    let rule = |rule: &Struct| Rule {
-        originators: list(rule, "acor"),
-        operations: match rule.get("acop") {
-            Some(Value::Long(operations)) => *operations,
-            _ => 0,
-        },
-        contexts: rule.structs("acco").map(context).collect(),
-        child_types: list(rule, "acod"),
-        needs_proof: rule.get("acaf") == Some(&Value::Bool(true)),
-    };
-    Some(rules.structs("rule").map(rule).collect())
+    Some(rules.structs("rule").map(StoredRule::new))
 }
 
 #[cfg(test)]

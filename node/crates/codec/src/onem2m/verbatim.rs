@@ -1,0 +1,54 @@
+//! JSON that a client wrote, carried unchanged inside a [`Json`] value.
+//!
+//! Parsing it would round long numbers and sort the members of objects. So it travels as a placeholder, an object with one
+//! reserved member, and [`to_text`] writes the original text in its place. All JSON from clients must enter a value through
+//! [`wrap`], so that none of it is mistaken for a placeholder.
+
+use serde::{Serialize, Serializer, ser::Error};
+use serde_json::{Map, Value as Json, value::RawValue};
+
+/// The only member of a placeholder. No name of oneM2M has a control character.
+const MEMBER: &str = "\0";
+
+/// Returns the placeholder for a JSON text; `None` if the text is not valid JSON.
+pub fn wrap(text: &[u8]) -> Option<Json> {
+    let raw: &RawValue = serde_json::from_slice(text).ok()?;
+    Some(Json::Object(Map::from_iter([(MEMBER.to_owned(), raw.get().into())])))
+}
+
+/// Serializes a value, with the original text in place of each placeholder.
+///
+/// # Panics
+/// If a placeholder does not come from [`wrap`].
+pub fn to_text(value: &Json) -> String {
+    serde_json::to_string(&Unwrapped(value)).expect("a placeholder holds valid JSON")
+}
+
+/// Returns true if `value`, which may be a placeholder, stands for `parsed`.
+pub fn equals(value: &Json, parsed: &Json) -> bool {
+    match text_of(value) {
+        Some(text) => serde_json::from_str::<Json>(text).is_ok_and(|value| value == *parsed),
+        None => value == parsed,
+    }
+}
+
+fn text_of(value: &Json) -> Option<&str> {
+    value.as_object().filter(|members| members.len() == 1)?.get(MEMBER)?.as_str()
+}
+
+struct Unwrapped<'a>(&'a Json);
+
+impl Serialize for Unwrapped<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        if let Some(text) = text_of(self.0) {
+            return serde_json::from_str::<&RawValue>(text).map_err(S::Error::custom)?.serialize(serializer);
+        }
+        match self.0 {
+            Json::Array(items) => serializer.collect_seq(items.iter().map(Unwrapped)),
+            Json::Object(members) => {
+                serializer.collect_map(members.iter().map(|(name, member)| (name, Unwrapped(member))))
+            }
+            scalar => scalar.serialize(serializer),
+        }
+    }
+}
