@@ -24,6 +24,8 @@ use std::{cmp::Ordering, ops::ControlFlow, sync::Arc};
 
 /// Maximum number of SCLs with the same address that are considered.
 const SHARED_MAX: usize = 100;
+/// Maximum number of points of contact that are tried for one request.
+const CONTACTS_MAX: usize = 8;
 
 /// The route to a URI, as far as one shard knows it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -154,6 +156,32 @@ pub fn by_way_of<V: TreeView>(tree: &Tree<'_, V>, scl: &str, uri: &str) -> Resul
     Ok(Some(Route { claim, next }))
 }
 
+/// Returns the target of a route at the other points of contact of its SCL, for when no connection to the next hop can be
+/// established: the online m2mPocs, then the `pocs` that no m2mPoc reports as offline.
+pub fn alternatives<V: TreeView>(tree: &Tree<'_, V>, route: &Route) -> Result<Vec<String>, V::Error> {
+    let scl = scl_path(&route.claim.scl);
+    let called = route.next.as_ref().filter(|next| next.channel.is_none());
+    let Some(first) = called.and_then(|next| with_host(&next.uri)) else { return Ok(Vec::new()) };
+    let Some(resource) = tree.resource(&scl)? else { return Ok(Vec::new()) };
+    let pocs = tree.children(&scl.child("m2mPocs"))?;
+    let contacts = |online: bool| {
+        let pocs = pocs.iter().map(|poc| &poc.representation);
+        pocs.filter(move |poc| is_online(poc) == online).filter_map(contact)
+    };
+    let origin = |uri| with_host(uri).map(|uri| uri.origin);
+    let offline: Vec<_> = contacts(false).filter_map(origin).map(normal).collect();
+    let listed = listed_pocs(&resource.representation)
+        .filter(|uri| origin(uri).is_some_and(|origin| !offline.contains(&normal(origin))));
+    let callable = contacts(true).chain(listed).filter(|uri| is_callable(uri) && !is_polled(tree, uri));
+    let mut origins = vec![normal(first.origin)];
+    for origin in callable.filter_map(origin).map(normal) {
+        if origins.len() < CONTACTS_MAX && !origins.contains(&origin) {
+            origins.push(origin);
+        }
+    }
+    Ok(origins.iter().skip(1).map(|origin| format!("{origin}{}", first.path)).collect())
+}
+
 /// Returns the SCLs of this shard that are registered with this `link`, each with its id, at most `max`.
 pub fn linked<V: TreeView>(
     tree: &Tree<'_, V>,
@@ -271,21 +299,14 @@ fn next<V: TreeView>(
 ) -> Result<Option<Option<NextHop>>, V::Error> {
     let Some(resource) = tree.resource(scl)? else { return Ok(None) };
     let pocs = tree.children(&scl.child("m2mPocs"))?;
-    let contacts: Vec<&str> = pocs
-        .iter()
-        .map(|poc| &poc.representation)
-        .filter(|poc| poc.text("onlineStatus") == Some("ONLINE"))
-        .filter_map(contact)
-        .collect();
+    let contacts: Vec<&str> =
+        pocs.iter().map(|poc| &poc.representation).filter(|poc| is_online(poc)).filter_map(contact).collect();
     if let Some(channel) = contacts.iter().find_map(|contact| channel_of(tree, scl, contact)) {
         let host = with_host(target).map(|uri| uri.authority.to_owned()).unwrap_or_default();
         return Ok(Some(Some(NextHop { uri: target.to_owned(), channel: Some(channel), host })));
     }
     let online = contacts.into_iter().find(|uri| is_callable(uri) && !is_polled(tree, uri));
-    let listed = match resource.representation.get("pocs") {
-        Some(Value::List(listed)) => listed.iter().map(String::as_str).find(|uri| is_callable(uri)),
-        _ => None,
-    };
+    let listed = listed_pocs(&resource.representation).find(|uri| is_callable(uri));
     let called = match online {
         Some(online) => online,
         None if !pocs.is_empty() => return Ok(Some(None)),
@@ -299,6 +320,18 @@ fn next<V: TreeView>(
         channel: None,
         host: target.authority.to_owned(),
     })))
+}
+
+fn is_online(poc: &Representation) -> bool {
+    poc.text("onlineStatus") == Some("ONLINE")
+}
+
+fn listed_pocs(scl: &Representation) -> impl Iterator<Item = &str> {
+    let listed = match scl.get("pocs") {
+        Some(Value::List(listed)) => listed.as_slice(),
+        _ => &[],
+    };
+    listed.iter().map(String::as_str)
 }
 
 /// Returns the scl's communicationChannel with this contact.
@@ -418,6 +451,36 @@ mod tests {
         check(&memory, "/a/applications/x", "http://gw.example.org/m2m/applications/x for gw.example.org");
         check(&memory, "/nobody/applications/x", "unknown");
         check(&memory, "rubbish", "unknown");
+    }
+
+    #[test]
+    fn the_other_online_contacts_and_then_the_pocs_are_alternatives() {
+        let mut memory = Memory::default();
+        let pocs = |uris: &[&str]| ("pocs", Value::List(uris.iter().map(|&uri| uri.to_owned()).collect()));
+        let listed = pocs(&["http://away:80", "http://fixed", "mailto:gw@example.org", "http://listed/m2m"]);
+        scl(&mut memory, "a", &[("link", text("http://a.example.org/m2m")), listed]);
+        poc(&mut memory, "a", "1", "http://fixed", "ONLINE");
+        poc(&mut memory, "a", "2", "http://away", "NOT_REACHABLE");
+        poc(&mut memory, "a", "3", "https://cellular:8443/m2m", "ONLINE");
+        scl(
+            &mut memory,
+            "b",
+            &[("link", text("http://b.example.org/m2m")), pocs(&["http://one", "http://two"])],
+        );
+        scl(&mut memory, "c", &[("link", text("http://c.example.org/m2m")), pocs(&["http://one"])]);
+        poc(&mut memory, "c", "1", "/m2m/scls/c/communicationChannels/cc/contact", "ONLINE");
+        scl(&mut memory, "d", &[("link", text("http://d.example.org/m2m"))]);
+        let memory = indexed(memory);
+        let own = fixture::scl();
+        let tree = Tree::new(&memory, &own);
+        let of = |uri: &str| {
+            let route = find(&tree, uri).expect("memory reads").expect("a route");
+            alternatives(&tree, &route).expect("memory reads")
+        };
+        assert_eq!(of("/a/x"), ["https://cellular:8443/m2m/x", "http://listed/m2m/x"]);
+        assert_eq!(of("http://b.example.org/m2m/x"), ["http://two/m2m/x"]);
+        assert!(of("/c/x").is_empty(), "a channel has no alternative");
+        assert!(of("/d/x").is_empty());
     }
 
     #[test]
