@@ -223,8 +223,12 @@ impl Pages {
     pub fn new(pages: impl Stream<Item = Result<Page, ListingError>> + Send + 'static) -> Pages {
         Pages(Box::pin(pages))
     }
+}
 
-    pub(crate) fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Page, ListingError>>> {
+impl Stream for Pages {
+    type Item = Result<Page, ListingError>;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         self.0.as_mut().poll_next(cx)
     }
 }

@@ -58,7 +58,10 @@ pub use tap::{RequestDetails, RequestTap};
 
 pub use body::ResponseBody;
 
-pub use crate::request::{rates::PerSecond, refusals::RefusalCounters};
+pub use crate::request::{
+    rates::{PerSecond, Unmetered},
+    refusals::RefusalCounters,
+};
 
 /// Response with a body that may be a listing.
 pub type Response = http::Response<ResponseBody>;

@@ -29,5 +29,6 @@ pub use proxied::Proxied;
 pub use request::{
     budget::{Budget, Share},
     identity,
-    rates::RequestRates,
+    pool::{FairPermit, FairPool},
+    rates::{RequestRates, tenant},
 };

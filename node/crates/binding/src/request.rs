@@ -9,6 +9,7 @@ pub(crate) mod claims;
 pub(crate) mod conditions;
 pub(crate) mod criteria;
 pub(crate) mod live;
+pub(crate) mod pool;
 pub(crate) mod rates;
 pub(crate) mod readings;
 pub(crate) mod refusals;

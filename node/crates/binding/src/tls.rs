@@ -98,12 +98,27 @@ pub enum TlsError {
 /// Returns the server's configuration for HTTP and MQTT (ALPN h2, http/1.1 and mqtt). With `clients`, a client must have a
 /// certificate; its rights depend on its identity.
 pub fn server(files: &KeyFiles, clients: Option<&ClientFiles>) -> Result<Arc<ServerConfig>, TlsError> {
+    server_for(files, clients, ClientAuth::Required)
+}
+
+/// Whether a listener that verifies client certificates accepts a client without one.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum ClientAuth {
+    Required,
+    Optional,
+}
+
+fn server_for(
+    files: &KeyFiles,
+    clients: Option<&ClientFiles>,
+    auth: ClientAuth,
+) -> Result<Arc<ServerConfig>, TlsError> {
     let builder = ServerConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .map_err(TlsError::Parameters)?;
     let builder = match clients {
         None => builder.with_no_client_auth(),
-        Some(files) => builder.with_client_cert_verifier(verifier(files)?),
+        Some(files) => builder.with_client_cert_verifier(verifier(files, auth)?),
     };
     let mut config = builder
         .with_single_cert(certificates(&files.certificate)?, key(&files.key)?)
@@ -152,13 +167,13 @@ pub fn has_nothing_in_common(failure: &io::Error) -> bool {
 }
 
 /// Returns the check of the clients' certificates.
-fn verifier(files: &ClientFiles) -> Result<Arc<dyn ClientCertVerifier>, TlsError> {
+fn verifier(files: &ClientFiles, auth: ClientAuth) -> Result<Arc<dyn ClientCertVerifier>, TlsError> {
     let roots = Arc::new(roots(&files.roots)?);
     let revoked = files.revoked.as_deref().map(revocation_lists).transpose()?;
-    WebPkiClientVerifier::builder_with_provider(roots, provider())
-        .with_crls(revoked.unwrap_or_default())
-        .build()
-        .map_err(|source| TlsError::Verifier { roots: files.roots.clone(), source })
+    let builder =
+        WebPkiClientVerifier::builder_with_provider(roots, provider()).with_crls(revoked.unwrap_or_default());
+    let builder = if auth == ClientAuth::Optional { builder.allow_unauthenticated() } else { builder };
+    builder.build().map_err(|source| TlsError::Verifier { roots: files.roots.clone(), source })
 }
 
 /// Returns the crypto provider; named explicitly, so that no process-wide default has to be installed.

@@ -162,9 +162,41 @@ pub struct ServerTls {
     pub client_ca: Option<PathBuf>,
     /// Revocation lists of the clients' issuers; needs `client_ca`.
     pub client_crl: Option<PathBuf>,
+    /// Listeners that also accept clients without a certificate, which then need a password or token: any of
+    /// `listen_tls`, `mqtt.listen_tls` and `devices.listen_tls`. Needs `client_ca`. Default: none.
+    #[serde(default)]
+    pub client_certificate_optional: Vec<String>,
 }
 
 impl ServerTls {
+    /// Returns true if the listener with this setting accepts clients without a certificate despite `client_ca`.
+    pub(crate) fn is_optional_at(&self, listener: &str) -> bool {
+        self.client_certificate_optional.iter().any(|optional| optional == listener)
+    }
+
+    /// Returns the channel for the listeners in `client_certificate_optional`; `None` if there are none.
+    fn read_optional(&self) -> Result<Option<Arc<tls::ReloadingTls>>, ConfigError> {
+        let wrong = |why| Err(ConfigError::Setting { setting: "tls.client_certificate_optional", why });
+        let listeners = &self.client_certificate_optional;
+        if listeners.is_empty() {
+            return Ok(None);
+        }
+        if self.client_ca.is_none() {
+            return wrong("tls.client_ca must be set, too");
+        }
+        if !listeners
+            .iter()
+            .all(|name| matches!(name.as_str(), "listen_tls" | "mqtt.listen_tls" | "devices.listen_tls"))
+        {
+            return wrong("each entry must be listen_tls, mqtt.listen_tls or devices.listen_tls");
+        }
+        let keys = KeyFiles { certificate: self.certificate.clone(), key: self.key.clone() };
+        let channel = tls::ReloadingTls::with_optional_certificate(keys, self.clients()?);
+        Ok(Some(Arc::new(
+            channel.map_err(|source| ConfigError::Tls { setting: "tls", source: source.into() })?,
+        )))
+    }
+
     /// Returns the files for clients with certificates; `None` if they need none.
     pub(crate) fn clients(&self) -> Result<Option<tls::ClientFiles>, ConfigError> {
         let revoked = self.client_crl.clone();
@@ -193,6 +225,9 @@ pub struct Limits {
     /// Limit of open live streams, in addition to the requests; further ones are answered with SERVICE_UNAVAILABLE.
     /// Default 8,192.
     pub streams_max: usize,
+    /// Limit of the watches on nodes that the MQTT subscriptions of one tenant hold at this edge. A filter that spans
+    /// applications needs one for each shard. Default 16,384; 0 disables it, as does open mode.
+    pub identity_watches_max: usize,
     /// Limit for a request body, in octets. Default 4 MiB.
     pub body_bytes_max: usize,
     /// Limit for all request bodies in memory, in octets. Default 256 MiB.
@@ -306,6 +341,7 @@ impl Default for Limits {
             polls_max: 8_192,
             listings_max: 256,
             streams_max: 8_192,
+            identity_watches_max: 16_384,
             body_bytes_max: 4 << 20,
             bodies_bytes_max: 256 << 20,
             body_timeout_ms: 30_000,
@@ -347,6 +383,8 @@ const WORKER_THREADS_MAX: usize = 1_024;
 /// The checked settings, in the form that the parts of the edge need.
 pub(crate) struct ValidatedConfig {
     pub(crate) server_tls: Option<Arc<tls::ReloadingTls>>,
+    /// The same for the listeners in `tls.client_certificate_optional`.
+    pub(crate) optional_tls: Option<Arc<tls::ReloadingTls>>,
     pub(crate) contact_tls: Option<Arc<tls::ClientConfig>>,
     pub(crate) client: banyan_client::Config,
     pub(crate) mid: ValidatedMid,
@@ -396,6 +434,24 @@ impl Config {
         settings_sample::write(self, &Config::default(), &tables)
     }
 
+    /// Returns the settings that open a listener, such as `listen` and `mqtt.listen_tls`: all whose name starts with
+    /// `listen`, and `admin`.
+    pub fn listener_settings() -> Vec<String> {
+        fn collect(prefix: &str, table: &serde_json::Value, settings: &mut Vec<String>) {
+            for (key, value) in table.as_object().into_iter().flatten() {
+                if key.starts_with("listen") || key == "admin" {
+                    settings.push(format!("{prefix}{key}"));
+                }
+                collect(&format!("{prefix}{key}."), value, settings);
+            }
+        }
+        let defaults = serde_json::to_value(Config::default()).expect("all keys of the settings are text");
+        let mut settings = Vec::new();
+        collect("", &defaults, &mut settings);
+        settings.sort_unstable();
+        settings
+    }
+
     /// Checks all settings, including files and addresses of nodes.
     pub fn validate(&self) -> Result<(), ConfigError> {
         self.check().map(drop)
@@ -435,12 +491,12 @@ impl Config {
                 "either [node_tls] or plaintext = true, not both and not neither; `banyan certs` makes the files",
             );
         }
-        let further = self.further.as_ref().map_or(&[][..], |further| &further.credentials);
-        let lists_some = !self.credentials.is_empty() || !further.is_empty();
-        if self.open && lists_some {
-            return wrong("credentials", "either [[credentials]] or open = true, not both");
-        }
-        if !self.open && !self.tokens && !lists_some && !self.certifies_clients() && !self.coap.knows_peers()
+        self.check_open_mode()?;
+        if !self.open
+            && !self.tokens
+            && !self.lists_credentials()
+            && !self.certifies_clients()
+            && !self.coap.knows_peers()
         {
             return wrong(
                 "credentials",
@@ -494,6 +550,7 @@ impl Config {
                 Some(Arc::new(server_tls.map_err(tls_error)?))
             }
         };
+        let optional_tls = self.tls.as_ref().map(ServerTls::read_optional).transpose()?.flatten();
         let contact_tls = match &self.egress.trusted {
             None => None,
             Some(file) => {
@@ -515,6 +572,7 @@ impl Config {
         let lwm2m_resources = self.coap.read_resources()?;
         Ok(ValidatedConfig {
             server_tls,
+            optional_tls,
             contact_tls,
             client,
             mid,
@@ -579,7 +637,8 @@ mod onem2m;
 
 pub use coap::{Coap, EntityOfAddress, KeyEntry};
 pub use cors::Cors;
-pub(crate) use cors::{ANY_PORT, is_origin};
+pub(crate) use cors::{covers_origin, is_origin};
+pub(crate) use credentials::FileStamp;
 pub use credentials::{CredentialEntry, FurtherCredentials};
 pub use devices::Devices;
 pub(crate) use devices::{DeviceLogins, HookAddresses, LoginFile};

@@ -15,6 +15,7 @@ use crate::{
     Config, ConfigError,
     cluster::{Forwarder, Registrations, Revocable},
     config::millis,
+    guard::Guard,
     metrics::{CountingService, Metrics},
     outbound::{Outbound, Sender},
 };
@@ -47,6 +48,11 @@ const BACKLOG: u32 = 65_535;
 pub(crate) trait Inbound: Send + Sync {
     /// Returns its ports that are bound, before [`Inbound::serve`] takes them.
     fn ports(&self) -> Vec<&Port>;
+
+    /// Returns the addresses of its UDP sockets, each with the name of its setting.
+    fn datagram_addresses(&self) -> Vec<(&'static str, SocketAddr)> {
+        Vec::new()
+    }
 
     /// Takes connections. Their requests wait for [`Inbound::open`], or are refused until then.
     ///
@@ -128,10 +134,13 @@ impl Port {
 /// Parts of the edge that every way in uses.
 pub(crate) struct EdgeContext {
     pub(crate) config: Arc<Config>,
+    pub(crate) guard: Arc<Guard>,
     pub(crate) client: banyan_client::Client,
     pub(crate) metrics: Arc<Metrics>,
     /// TLS with the certificate of `[tls]`.
     pub(crate) tls: Option<Arc<dyn Channel>>,
+    /// The same for the listeners in `tls.client_certificate_optional`.
+    pub(crate) optional_tls: Option<Arc<dyn Channel>>,
     /// TLS to contacts and web hooks.
     pub(crate) contact_tls: Option<Arc<tls::ClientConfig>>,
     pub(crate) registrations: Arc<Registrations>,
@@ -146,6 +155,12 @@ pub(crate) struct EdgeContext {
 }
 
 impl EdgeContext {
+    /// Returns the TLS channel for the listener with this setting, such as `mqtt.listen_tls`.
+    pub(crate) fn tls_of(&self, setting: &str) -> Option<Arc<dyn Channel>> {
+        let is_optional = self.config.tls.as_ref().is_some_and(|tls| tls.is_optional_at(setting));
+        if is_optional { self.optional_tls.clone() } else { self.tls.clone() }
+    }
+
     /// Returns the limits of the settings for the connections of a port that is not served by HTTP.
     pub(crate) fn acceptor(&self) -> Acceptor {
         let limits = &self.config.limits;
@@ -253,13 +268,15 @@ impl ClusterContext {
     }
 
     /// Returns the limits of requests per second for another protocol.
+    #[allow(dead_code, reason = "MQTT moves to the guard")]
     pub(crate) fn rates(&self) -> RequestRates {
-        RequestRates::new(self.config.rates)
+        self.forwarder.guard.rates()
     }
 
     /// Returns a binding for requesters who are identified in this way.
     pub(crate) fn binding(&self, identity: Arc<dyn Identity>) -> EdgeBinding {
         let binding = Binding::new(self.config.clone(), identity, self.forwarder.clone());
+        let binding = binding.with_rates(self.forwarder.guard.rates());
         binding.with_relay(self.relay.clone()).counting(Arc::clone(&self.refused)).sharing(&self.first)
     }
 }

@@ -3,7 +3,7 @@
 //! edges carry more load.
 //!
 //! In reading order: [`config`] has the settings, [`run`] starts and stops the parts, `inbound` has a folder for each kind
-//! of peer that comes in, `cluster` passes their requests on, and `outbound` does what nodes want to have done outside.
+//! of peer that comes in, `guard` has the checks that they share, `cluster` passes their requests on, and `outbound` does what nodes want to have done outside.
 //!
 //! The edge makes no decision about the tree, and does not link Raft, actors or storage.
 
@@ -14,6 +14,7 @@ pub mod ready;
 
 mod arguments;
 mod cluster;
+mod guard;
 mod inbound;
 mod metrics;
 mod outbound;

@@ -69,6 +69,7 @@ counters! {
         polls = "polls_max",
         listings = "listings_max",
         streams = "streams_max",
+        watches = "identity_watches_max",
     }
 }
 

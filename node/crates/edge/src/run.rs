@@ -2,8 +2,9 @@
 
 use crate::{
     Config, ConfigError,
-    cluster::{self, Contacts, Forwarder, Listings, LiveStreams, Polls, Registrations, Revocable, Tokens},
+    cluster::{self, Contacts, Forwarder, Listings, LiveStreams, Polls, Registrations, Revocable},
     config::{LinkSetting, ValidatedConfig, millis},
+    guard::Guard,
     inbound::{
         ClusterContext, EdgeContext, Inbound, Port, StartError, coap::Coap, devices::DeviceListeners,
         mid::Mid, mqtt::Mqtt, operator::Operator, web::Web,
@@ -12,10 +13,7 @@ use crate::{
     open_files,
     outbound::{self, Outbounds, Sender},
 };
-use banyan_binding::{
-    http::{self as binding, Channel, Uplink},
-    identity::{Identity, OpenMode},
-};
+use banyan_binding::http::{self as binding, Channel, Uplink};
 use banyan_client::Client;
 use banyan_model::{Scl, primitive::ReferencePoint};
 use futures_util::future::BoxFuture;
@@ -93,7 +91,7 @@ impl Edge {
         let metrics = Arc::new(Metrics::new(mem::take(&mut validated.certificates)));
         let stopped = CancellationToken::new();
         let coap = Coap::bind(&config, Arc::clone(&validated.lwm2m_resources))?;
-        let datagram_addresses = coap.datagram_addresses();
+        let coap_addresses = coap.datagram_addresses();
         let inbound: Vec<Box<dyn Inbound>> = vec![
             Box::new(Web::bind(&config)?),
             Box::new(Mid::bind(&config, mem::take(&mut validated.mid))?),
@@ -103,6 +101,8 @@ impl Edge {
         ];
         let operator = Operator::bind(&config, validated.people.take(), stopped.clone())?;
         let ports = inbound.iter().flat_map(|listeners| listeners.ports()).chain(operator.ports());
+        let datagram_addresses =
+            inbound.iter().flat_map(|listeners| listeners.datagram_addresses()).chain(coap_addresses);
         let addresses =
             ports.map(|port: &Port| (port.setting, port.address)).chain(datagram_addresses).collect();
         Ok(Edge { config, validated, addresses, inbound, operator, stopped, uplink: None, metrics })
@@ -126,6 +126,11 @@ impl Edge {
             mid_plain: address("mid.listen_plain"),
             admin: address("admin"),
         }
+    }
+
+    /// Returns the bound listeners, each with its setting (one of [`Config::listener_settings`]) and its address.
+    pub fn listeners(&self) -> impl Iterator<Item = (&'static str, SocketAddr)> {
+        self.addresses.iter().map(|(setting, address)| (*setting, *address))
     }
 
     /// Returns the address at which it takes managed devices over plain HTTP.
@@ -173,11 +178,14 @@ impl Edge {
         metrics.watch(&client);
         let registrations =
             Registrations::new(config.mid.ival_policy(), client.clone(), Arc::clone(&metrics));
+        let config = Arc::new(config);
         let edge = EdgeContext {
-            config: Arc::new(config),
+            guard: Arc::new(Guard::new(Arc::clone(&config), client.clone(), Arc::clone(&metrics))),
+            config,
             client,
             metrics,
             tls: validated.server_tls.map(|tls| tls as Arc<dyn Channel>),
+            optional_tls: validated.optional_tls.map(|tls| tls as Arc<dyn Channel>),
             contact_tls: validated.contact_tls,
             registrations: Arc::new(registrations),
             recorder: operator.recorder(),
@@ -188,13 +196,7 @@ impl Edge {
         };
         let stop = edge.stop.clone().drop_guard();
         let mut tasks = JoinSet::new();
-        let mut revocable: Vec<Arc<dyn Revocable>> = Vec::new();
-        let takes_tokens = edge.config.tokens && !edge.config.open;
-        let tokens = takes_tokens
-            .then(|| Arc::new(Tokens::new(edge.client.clone(), millis(edge.config.request_timeout_ms))));
-        if let Some(tokens) = &tokens {
-            revocable.push(Arc::clone(tokens) as Arc<dyn Revocable>);
-        }
+        let mut revocable: Vec<Arc<dyn Revocable>> = edge.guard.revocable().into_iter().collect();
         for listeners in &mut inbound {
             listeners.serve(&edge, &mut tasks)?;
             revocable.extend(listeners.revocable());
@@ -207,7 +209,7 @@ impl Edge {
         operator.serve(&edge, &mut operator_tasks)?;
         let drain_timeout = millis(edge.config.drain_timeout_ms);
         inbound.push(Box::new(operator));
-        tasks.spawn(let_requests_in(Startup { edge, inbound, tokens, uplink, addresses }));
+        tasks.spawn(let_requests_in(Startup { edge, inbound, uplink, addresses }));
         let Addresses { http, https, mid_psk, mid_bootstrap, mid_tls, mid_plain, admin } = addresses;
         info!(
             http = http.map(display),
@@ -251,15 +253,14 @@ async fn join(tasks: &mut JoinSet<()>) {
 struct Startup {
     edge: EdgeContext,
     inbound: Vec<Box<dyn Inbound>>,
-    tokens: Option<Arc<Tokens>>,
     uplink: Option<Arc<dyn Uplink>>,
     addresses: Addresses,
 }
 
 /// Waits for the first shard map, which has the names of the SCL; then lets requests in and starts the egress streams.
 async fn let_requests_in(startup: Startup) {
-    let Startup { edge, mut inbound, tokens, uplink, addresses } = startup;
-    let EdgeContext { config, client, metrics, .. } = &edge;
+    let Startup { edge, mut inbound, uplink, addresses } = startup;
+    let EdgeContext { config, guard, client, metrics, .. } = &edge;
     let mut maps = client.map();
     let scl = tokio::select! {
         () = edge.stop.cancelled() => return,
@@ -269,12 +270,15 @@ async fn let_requests_in(startup: Startup) {
             None => return,
         },
     };
-    let identity = match identity(config, scl.clone(), tokens) {
+    let identity = match guard.open(&scl) {
         Ok(identity) => identity,
         // The credentials were valid when the edge started. If they are not valid with the actual names, the edge never
         // becomes ready.
         Err(failure) => return error!(error = &failure as &dyn std::error::Error, "credentials"),
     };
+    tokio::spawn(
+        edge.stop.clone().run_until_cancelled_owned(Arc::clone(guard).follow_credentials(scl.clone())),
+    );
     let public_uri = public_uri(config, &scl, addresses);
     let sender = Sender::new(config, addresses.admin, edge.contact_tls.clone(), uplink, &public_uri, &scl);
     let sender = sender.with_cluster(client.clone());
@@ -283,14 +287,10 @@ async fn let_requests_in(startup: Startup) {
     let forwarder = Forwarder {
         client: client.clone(),
         timeout,
-        polls: Polls::new(config, edge.stop.clone(), metrics.full.polls.clone()),
+        guard: Arc::clone(guard),
+        polls: Polls::new(config, edge.stop.clone(), Arc::clone(guard)),
         listings: Listings::new(config.limits.listings_max, timeout),
-        live: LiveStreams::new(
-            config,
-            edge.stop.clone(),
-            metrics.live_streams.clone(),
-            metrics.full.streams.clone(),
-        ),
+        live: LiveStreams::new(edge.stop.clone(), metrics.live_streams.clone()),
         metrics: Arc::clone(metrics),
         registrations: config.mid.listens().then(|| Arc::clone(&edge.registrations)),
         own_links: !config.open && config.mid.links == LinkSetting::Own,
@@ -312,22 +312,6 @@ async fn let_requests_in(startup: Startup) {
         let (client, metrics) = (client.clone(), Arc::clone(metrics));
         outbound::run(client, outbounds, unreached, metrics, config, listen, edge.stop.clone()).await;
     }
-}
-
-/// Returns the identity provider for applications of an SCL with these names.
-fn identity(
-    config: &Config,
-    scl: Scl,
-    tokens: Option<Arc<Tokens>>,
-) -> Result<Arc<dyn Identity>, ConfigError> {
-    if config.open {
-        return Ok(Arc::new(OpenMode { scl }));
-    }
-    let credentials = config.credentials(scl)?;
-    Ok(match tokens {
-        Some(tokens) => Arc::new(credentials.with_tokens(tokens)),
-        None => Arc::new(credentials),
-    })
 }
 
 /// Warns at growing intervals that no node has answered.
@@ -353,11 +337,6 @@ fn binding_config(config: &Config, scl: Scl) -> binding::Config {
     settings.body_rate_min = config.limits.body_rate_min;
     // A comment also keeps this edge from closing the connection as idle.
     settings.comment_interval = settings.comment_interval.min(millis(config.limits.idle_timeout_ms) / 2);
-    settings.rates = binding::PerSecond {
-        source: config.limits.source_requests_per_second,
-        identity: config.limits.identity_requests_per_second,
-        tenant: config.limits.tenant_requests_per_second,
-    };
     settings
 }
 

@@ -1,5 +1,6 @@
 //! Maps one HTTP request to a primitive, and its answer to an HTTP response.
 
+mod expiry;
 mod head;
 mod portless;
 mod with_body;
@@ -19,7 +20,7 @@ use super::{
 };
 use crate::{
     Handler,
-    handler::Exchange,
+    handler::{Exchange, LineStream, Pages},
     request::{
         budget::Budget,
         claims::Claims,
@@ -146,6 +147,17 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         Binding { refused, ..self }
     }
 
+    /// Counts requests in `rates`, which other listeners share, instead of the limits in [`Config::rates`].
+    #[must_use]
+    pub fn with_rates(self, rates: RequestRates) -> Binding<H, I> {
+        Binding { rates, ..self }
+    }
+
+    /// Returns the handler.
+    pub fn handler(&self) -> &H {
+        &self.handler
+    }
+
     /// Returns the names of the SCL.
     pub fn scl(&self) -> &Scl {
         &self.config.scl
@@ -182,13 +194,20 @@ impl<H: Handler, I: Identity> Binding<H, I> {
                 })
                 .await
             }
-            Ok(ParsedRequest::Held { request, delay, body: _share }) => Answer::Ours(
-                Box::pin(self.held_connections.answer(&self.handler, request, delay, peer)).await,
-            ),
+            Ok(ParsedRequest::Held { request, delay, body: _share }) => {
+                let watch = self.watch_credential(peer, &claims, &request.requesting_entity);
+                let held = self.held_connections.answer(&self.handler, request, delay, peer);
+                Answer::Ours(Box::pin(self.while_valid(watch, context, held)).await)
+            }
             Ok(ParsedRequest::Ours { request, body, readings }) => {
                 let answer = match readings {
                     Some(readings) => {
                         Box::pin(self.answer_readings(request, readings, head, peer, context)).await
+                    }
+                    None if channel::polled_at(&request.target).is_some() => {
+                        let watch = self.watch_credential(peer, &claims, &request.requesting_entity);
+                        let poll = self.handler.exchange(request, peer);
+                        Answer::Ours(Box::pin(self.while_valid(watch, context, poll)).await)
                     }
                     None => Answer::Ours(self.handler.exchange(request, peer).await),
                 };
@@ -197,6 +216,15 @@ impl<H: Handler, I: Identity> Binding<H, I> {
                         response: ResponsePrimitive { retarget: Some(uri), .. },
                         ..
                     }) => Box::pin(self.retarget(uri, head, body.as_ref(), peer)).await,
+                    Answer::Ours(Exchange { response, handed, rest: Some(pages) }) => {
+                        Answer::Ours(match Box::pin(self.watch_request(head, peer)).await {
+                            Ok(watch) => {
+                                let rest = Some(Pages::new(expiry::until_ended(pages, watch)));
+                                Exchange { response, handed, rest }
+                            }
+                            Err(refusal) => ResponsePrimitive::from(refusal).into(),
+                        })
+                    }
                     answer => answer,
                 }
             }
@@ -216,12 +244,24 @@ impl<H: Handler, I: Identity> Binding<H, I> {
                 let container = request.target.parent().unwrap_or_default();
                 let writer = Writer::new(format, selection.every.is_some());
                 match self.handler.readings(request, selection).await {
-                    Ok(lines) => Answer::Whole(readings::response(lines, writer, &container, head, context)),
+                    Ok(mut lines) => {
+                        if let Some(rest) = lines.rest.take() {
+                            match self.watch_request(head, peer).await {
+                                Ok(watch) => {
+                                    lines.rest = Some(LineStream::new(expiry::until_ended(rest, watch)))
+                                }
+                                Err(refusal) => return Answer::Ours(ResponsePrimitive::from(refusal).into()),
+                            }
+                        }
+                        Answer::Whole(readings::response(lines, writer, &container, head, context))
+                    }
                     Err(answer) => Answer::Ours(answer.into()),
                 }
             }
             ReadingsPart::Live(selection) => {
+                let claims = Claims::from(&head.headers);
                 let requester = Requester {
+                    watch: self.watch_credential(peer, &claims, &request.requesting_entity),
                     identity: Arc::clone(&self.identity),
                     peer: peer.clone(),
                     headers: head.headers.clone(),

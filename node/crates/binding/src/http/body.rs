@@ -58,7 +58,7 @@ struct ListingRest {
 impl ListingRest {
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, ListingError>>> {
         let Some(document) = &mut self.document else { return Poll::Ready(None) };
-        let part = match std::task::ready!(self.pages.poll_next(cx)) {
+        let part = match std::task::ready!(Pin::new(&mut self.pages).poll_next(cx)) {
             Some(Ok(page)) => {
                 // Empty if none of the entries belongs to this document.
                 let entries = document.entries(&page.list, &page.entries);

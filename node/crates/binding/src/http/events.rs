@@ -1,8 +1,7 @@
 //! Live streams as server-sent events (HTML standard, 9.2), which browsers and `curl -N` read.
 //!
-//! Each event is a new instance. Its id tells every edge where to go on. The client's credentials are checked before each
-//! event and comment, so that a revoked token ends the stream. Streams are not compressed: the compressors of thousands
-//! would need more memory than everything else here.
+//! Each event is a new instance. Its id tells every edge where to go on. A stream ends as soon as the client's credential
+//! does. Streams are not compressed: the compressors of thousands would need more memory than everything else here.
 
 use super::{
     Response, ResponseBody,
@@ -15,7 +14,7 @@ use crate::{
     request::{
         claims::Claims,
         criteria::pairs,
-        identity::{self, Identity, Peer},
+        identity::{self, CredentialWatch, Identity, Peer, no_longer_valid},
     },
 };
 use banyan_codec::{
@@ -83,6 +82,7 @@ pub(super) fn refuse(headers: &mut HeaderMap) {
 
 /// The client of a stream, with what it has said about itself.
 pub(super) struct Requester<I> {
+    pub(super) watch: CredentialWatch,
     pub(super) identity: Arc<I>,
     pub(super) peer: Peer,
     pub(super) headers: HeaderMap,
@@ -90,8 +90,11 @@ pub(super) struct Requester<I> {
 }
 
 impl<I: Identity> Requester<I> {
-    /// Checks that its credentials still prove who it is.
+    /// Checks that its credentials still prove who it is. An identity that offers no watch has to identify it again.
     async fn check(&self) -> Result<(), Refusal> {
+        if self.watch.is_active() {
+            return if self.watch.has_ended() { Err(no_longer_valid()) } else { Ok(()) };
+        }
         let entity = identity::entity(&*self.identity, &self.peer, &Claims::from(&self.headers)).await?;
         if entity == self.entity {
             Ok(())
@@ -153,6 +156,7 @@ impl<I: Identity> OpenStream<I> {
                 Err(LiveEnd::Refused(refusal)) => return Some((Ok(end(&refusal)), true)),
                 Err(LiveEnd::Broken(why)) => return Some((Err(ListingError(why)), true)),
             },
+            () = self.requester.watch.ended() => return Some((Ok(end(&no_longer_valid())), true)),
             () = sleep_until(self.comment_due) => COMMENT,
             () = sending_ended(self.connection.as_deref()) => {
                 self.connection = None;

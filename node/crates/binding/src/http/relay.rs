@@ -7,7 +7,7 @@ use super::{
     channel_message::{OutgoingChannelRequest, request_notify},
     events, names,
     outgoing::Caller,
-    response::challenge,
+    response::{challenge, sandbox},
 };
 use crate::request::target;
 use banyan_model::{Method, Path, Refusal, StatusCode, value::Struct};
@@ -150,6 +150,7 @@ pub(super) fn response_for_requester(answer: http::Response<Bytes>) -> Response 
     let mut response = Response::new(bytes.into());
     *response.status_mut() = head.status;
     copy(&BACK, &head.headers, response.headers_mut());
+    sandbox(response.headers_mut());
     if head.status == http::StatusCode::UNAUTHORIZED && !head.headers.contains_key(header::WWW_AUTHENTICATE) {
         challenge(None, response.headers_mut());
     }

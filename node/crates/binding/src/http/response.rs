@@ -39,6 +39,8 @@ pub(super) struct ResponseContext {
     pub(super) is_content: bool,
     /// True for a GET, whose answer a cache might keep.
     pub(super) is_retrieve: bool,
+    /// True if a browser may render the response as a page.
+    pub(super) is_navigation: bool,
 }
 
 impl ResponseContext {
@@ -58,6 +60,9 @@ impl ResponseContext {
             is_over_rate: false,
             is_content: false,
             is_retrieve: matches!(*method, http::Method::GET | http::Method::HEAD),
+            is_navigation: headers
+                .get(header::ACCEPT)
+                .is_some_and(|accept| accept.as_bytes().starts_with(b"text/html")),
         }
     }
 }
@@ -235,10 +240,16 @@ fn headers(
         // The answer depends on `From`, which a shared cache does not consider.
         headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("private, no-cache"));
     }
-    if matches!(answer.body, Body::Raw { .. }) {
-        // Content can come from anybody: a browser must not guess that it is a document.
-        headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    // An XML document can have stored elements of any namespace, including XHTML's `script`.
+    if matches!(answer.body, Body::Raw { .. }) || context.is_navigation {
+        sandbox(headers);
     }
+}
+
+/// Keeps a browser from running a body that a client has supplied with the origin of this edge, and from guessing its type.
+pub(super) fn sandbox(headers: &mut HeaderMap) {
+    headers.insert(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox"));
+    headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
 }
 
 /// Returns how many members of a group did not carry out a request, if any: `1/2`.

@@ -125,6 +125,11 @@ impl Default for Server {
 /// Time for which an answer may be blocked before the minimum rate applies.
 const ANSWER_GRACE: Duration = Duration::from_secs(60);
 
+/// Timeout for the acknowledgement of sent data, in milliseconds. It also ends a connection whose receive window stays
+/// closed, so it is longer than [`ANSWER_GRACE`].
+#[cfg(target_os = "linux")]
+const UNACKNOWLEDGED_MS_MAX: u32 = 120_000;
+
 /// Limits of streams that an HTTP/2 client opens and resets before they are handled, and of errors that make the server
 /// reset a stream; beyond either the connection ends (CVE-2023-44487, CVE-2025-8671).
 const PENDING_RESETS_MAX: usize = 20;
@@ -196,6 +201,9 @@ struct ServerState<S> {
 
 async fn connection<S: Service>(shared: &Arc<ServerState<S>>, new: NewConnection) {
     let NewConnection { mut socket, address, half_open } = new;
+    if shared.server.config.answer_rate_min > 0 {
+        limit_retransmission(&socket);
+    }
     let activity = Arc::new(Activity::new(socket.local_addr().ok()));
     let channel = &shared.server.channel;
     let handshake = async {
@@ -303,3 +311,16 @@ async fn closed(session: Option<&Session>) {
     }
     std::future::pending().await
 }
+
+/// Makes the kernel give up on a client that has vanished. By default it retransmits for about 15 minutes, during which a
+/// live stream keeps its watch and its share of the pool.
+#[cfg(target_os = "linux")]
+fn limit_retransmission(socket: &tokio::net::TcpStream) {
+    use nix::sys::socket::{setsockopt, sockopt::TcpUserTimeout};
+    if let Err(failure) = setsockopt(socket, TcpUserTimeout, &UNACKNOWLEDGED_MS_MAX) {
+        debug!(%failure, "TCP_USER_TIMEOUT could not be set");
+    }
+}
+
+#[cfg(not(target_os = "linux"))]
+fn limit_retransmission(_: &tokio::net::TcpStream) {}

@@ -9,12 +9,14 @@ mod certificates;
 mod credentials;
 mod device;
 mod open;
+mod reference;
 mod scl;
 mod token;
 
 pub use credentials::{Credential, CredentialError, Credentials, Secret};
 pub use device::{certificate_alias, device_key, device_password};
 pub use open::OpenMode;
+pub use reference::{CredentialRef, CredentialWatch, expiry};
 pub use scl::{SclIdentity, SclRegistry};
 pub use token::{Digest, LookUpFuture, TokenLookup};
 
@@ -89,6 +91,19 @@ pub trait Identity: Send + Sync + 'static {
         Box::pin(async { Err(not_accepted()) })
     }
 
+    /// Returns a reference to the credential in `claims`, with which [`Identity::requester`] has identified `entity`.
+    fn credential(&self, peer: &Peer, claims: &Claims<'_>, entity: &Entity) -> CredentialRef {
+        let _ = (peer, claims, entity);
+        CredentialRef::default()
+    }
+
+    /// Returns a watch that ends when the credential stops being valid. An identity that wraps another one forwards this
+    /// method and [`Identity::credential`].
+    fn watch(&self, credential: &CredentialRef) -> CredentialWatch {
+        let _ = credential;
+        CredentialWatch::default()
+    }
+
     /// Returns the reference point of the requests that are identified here.
     fn reference_point(&self) -> ReferencePoint {
         ReferencePoint::Mia
@@ -120,6 +135,14 @@ impl<T: Identity + ?Sized> Identity for Arc<T> {
         T::resolve(self, claim)
     }
 
+    fn credential(&self, peer: &Peer, claims: &Claims<'_>, entity: &Entity) -> CredentialRef {
+        T::credential(self, peer, claims, entity)
+    }
+
+    fn watch(&self, credential: &CredentialRef) -> CredentialWatch {
+        T::watch(self, credential)
+    }
+
     fn reference_point(&self) -> ReferencePoint {
         T::reference_point(self)
     }
@@ -147,6 +170,12 @@ pub(crate) async fn entity<I: Identity>(
         Identification::Known(entity) => Ok(entity),
         Identification::Token(claim) => identity.resolve(claim).await,
     }
+}
+
+/// Returns the error for a connection, stream or poll whose credential has ended.
+pub fn no_longer_valid() -> Refusal {
+    let info = "Authorization: the credential has expired, or was revoked or changed (docs/access.md)";
+    Refusal::new(StatusCode::PermissionDenied, info)
 }
 
 /// Refusal of an unknown credential.

@@ -7,7 +7,7 @@ pub(crate) use buckets::Rates;
 use super::{identity::Peer, refusals::RefusalCounters, source::Source};
 use banyan_metrics::Counter;
 use banyan_model::{Entity, ResponsePrimitive, Scl, StatusCode, Uri};
-use std::time::Duration;
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 /// Limits of requests per second; twice as many are accepted at once. 0, the default, disables a limit, since only the
 /// operator knows how many honest clients send.
@@ -22,12 +22,16 @@ pub struct PerSecond {
     pub tenant: u32,
 }
 
-/// Counters for the limits in [`PerSecond`].
-#[derive(Debug)]
+/// Extension of an HTTP request that the edge makes itself to deliver a notification. No rate limit applies to it.
+#[derive(Clone, Copy, Debug)]
+pub struct Unmetered;
+
+/// Counters for the limits in [`PerSecond`]. Clones share the counters.
+#[derive(Clone, Debug)]
 pub struct RequestRates {
-    source: Option<Rates>,
-    identity: Option<Rates>,
-    tenant: Option<Rates>,
+    source: Option<Arc<Rates>>,
+    identity: Option<Arc<Rates>>,
+    tenant: Option<Arc<Rates>>,
 }
 
 impl RequestRates {
@@ -35,9 +39,9 @@ impl RequestRates {
     pub fn new(limits: PerSecond) -> RequestRates {
         let PerSecond { source, identity, tenant } = limits;
         RequestRates {
-            source: Rates::new(source),
-            identity: Rates::new(identity),
-            tenant: Rates::new(tenant),
+            source: Rates::new(source).map(Arc::new),
+            identity: Rates::new(identity).map(Arc::new),
+            tenant: Rates::new(tenant).map(Arc::new),
         }
     }
 
@@ -46,8 +50,20 @@ impl RequestRates {
     /// # Errors
     /// It is above the limit; the answer says how long to wait.
     pub fn by_source(&self, peer: &Peer, refused: &RefusalCounters) -> Result<(), Box<ResponsePrimitive>> {
+        self.by_address(peer.address, refused)
+    }
+
+    /// Counts a request of the source that has this address.
+    ///
+    /// # Errors
+    /// It is above the limit; the response says how long to wait.
+    pub fn by_address(
+        &self,
+        address: SocketAddr,
+        refused: &RefusalCounters,
+    ) -> Result<(), Box<ResponsePrimitive>> {
         let Some(rates) = &self.source else { return Ok(()) };
-        let source = Source::of(peer.address);
+        let source = Source::of(address);
         rates.take(source).map_err(|wait| too_many(&refused.of_source, "source", wait))
     }
 
@@ -76,7 +92,7 @@ impl RequestRates {
 }
 
 /// Returns the SCL or application registered here that an entity is or belongs to; for any other entity its authority.
-fn tenant<'a>(scl: &Scl, entity: &'a Entity) -> &'a str {
+pub fn tenant<'a>(scl: &Scl, entity: &'a Entity) -> &'a str {
     let entity = entity.0.as_str();
     let (below, segments) = match entity.strip_prefix(scl.base.as_str()) {
         Some(below) => (below.strip_prefix('/').unwrap_or(below), 2),

@@ -5,7 +5,7 @@
 //! the same code as elsewhere: OpenSSL checks only that the client has the key.
 
 use super::{
-    ClientFiles, KeyFiles, TlsError, openssl_context, reloading::ReloadingFiles, server,
+    ClientAuth, ClientFiles, KeyFiles, TlsError, openssl_context, reloading::ReloadingFiles, server,
     verifier as verifier_of,
 };
 use crate::{
@@ -50,7 +50,20 @@ impl OldSuites {
     /// # Errors
     /// [`TlsError`].
     pub fn read(keys: KeyFiles, clients: Option<ClientFiles>) -> Result<OldSuites, TlsError> {
-        ReloadingFiles::read(keys, clients, read).map(OldSuites)
+        ReloadingFiles::read(keys, clients, |keys, clients| read(keys, clients, ClientAuth::Required))
+            .map(OldSuites)
+    }
+
+    /// Reads the files of a listener that also accepts clients without a certificate.
+    ///
+    /// # Errors
+    /// [`TlsError`].
+    pub fn with_optional_certificate(
+        keys: KeyFiles,
+        clients: Option<ClientFiles>,
+    ) -> Result<OldSuites, TlsError> {
+        ReloadingFiles::read(keys, clients, |keys, clients| read(keys, clients, ClientAuth::Optional))
+            .map(OldSuites)
     }
 
     async fn handshake(&self, socket: TcpStream, address: SocketAddr) -> io::Result<(Box<dyn Stream>, Peer)> {
@@ -64,7 +77,9 @@ impl OldSuites {
         let certificates = certificates.chain(further.map(|certificate| certificate.to_der()));
         let certificates: Vec<CertificateDer<'static>> =
             certificates.map(|der| der.map(CertificateDer::from)).collect::<Result<_, _>>()?;
-        if let Some(verifier) = &server.verifier {
+        if let Some(verifier) = &server.verifier
+            && (verifier.client_auth_mandatory() || !certificates.is_empty())
+        {
             let (leaf, further) =
                 certificates.split_first().ok_or_else(|| io::Error::other("no certificate"))?;
             verifier.verify_client_cert(leaf, further, UnixTime::now()).map_err(io::Error::other)?;
@@ -80,16 +95,20 @@ impl Channel for OldSuites {
     }
 }
 
-fn read(keys: &KeyFiles, clients: Option<&ClientFiles>) -> Result<Arc<Server>, TlsError> {
+fn read(keys: &KeyFiles, clients: Option<&ClientFiles>, auth: ClientAuth) -> Result<Arc<Server>, TlsError> {
     // The same checks, with the same errors, as for other listeners.
     server(keys, clients)?;
-    let verifier = clients.map(verifier_of).transpose()?;
-    let context = context(keys, clients);
+    let verifier = clients.map(|clients| verifier_of(clients, auth)).transpose()?;
+    let context = context(keys, clients, auth);
     let context = context.map_err(|error| TlsError::Parameters(rustls::Error::General(error.to_string())))?;
     Ok(Arc::new(Server { context, verifier }))
 }
 
-fn context(keys: &KeyFiles, clients: Option<&ClientFiles>) -> Result<SslContext, ErrorStack> {
+fn context(
+    keys: &KeyFiles,
+    clients: Option<&ClientFiles>,
+    auth: ClientAuth,
+) -> Result<SslContext, ErrorStack> {
     // It has no resumption, so every client shows its certificate, which may have been revoked.
     let mut context = openssl_context::context(SslMethod::tls_server())?;
     // A distribution may have a higher level for all programs, at which these suites or their hashes are refused.
@@ -102,8 +121,9 @@ fn context(keys: &KeyFiles, clients: Option<&ClientFiles>) -> Result<SslContext,
     });
     if let Some(clients) = clients {
         context.set_client_ca_list(X509Name::load_client_ca_file(&clients.roots)?);
-        let required = SslVerifyMode::PEER | SslVerifyMode::FAIL_IF_NO_PEER_CERT;
-        context.set_verify_callback(required, |_, _| true);
+        let mut mode = SslVerifyMode::PEER;
+        mode.set(SslVerifyMode::FAIL_IF_NO_PEER_CERT, auth == ClientAuth::Required);
+        context.set_verify_callback(mode, |_, _| true);
     }
     Ok(context.build())
 }

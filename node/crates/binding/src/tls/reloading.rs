@@ -6,7 +6,7 @@
 //! sessions made with earlier files are not resumed, since their certificates would not be checked against the new
 //! revocation lists.
 
-use super::{ClientFiles, KeyFiles, ServerConfig, TlsError, server};
+use super::{ClientAuth, ClientFiles, KeyFiles, ServerConfig, TlsError, server, server_for};
 use parking_lot::Mutex;
 use rustls::{pki_types::pem, server::NoServerSessionStorage};
 use std::{fs, os::unix::fs::MetadataExt, sync::Arc, time::SystemTime};
@@ -22,6 +22,19 @@ impl ReloadingTls {
     /// [`TlsError`].
     pub fn read(keys: KeyFiles, clients: Option<ClientFiles>) -> Result<ReloadingTls, TlsError> {
         ReloadingFiles::read(keys, clients, server).map(ReloadingTls)
+    }
+
+    /// Reads the files of a listener that also accepts clients without a certificate. A certificate that a client does
+    /// send must be valid.
+    ///
+    /// # Errors
+    /// [`TlsError`].
+    pub fn with_optional_certificate(
+        keys: KeyFiles,
+        clients: Option<ClientFiles>,
+    ) -> Result<ReloadingTls, TlsError> {
+        ReloadingFiles::read(keys, clients, |keys, clients| server_for(keys, clients, ClientAuth::Optional))
+            .map(ReloadingTls)
     }
 
     /// Reads the files of a listener that uses the exporter of its sessions.

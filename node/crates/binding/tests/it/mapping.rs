@@ -287,10 +287,16 @@ async fn content_travels_raw() {
         bench
             .check(
                 &format!("GET /m2m/containers/c/contentInstances/latest/content {head}\nAccept: {accept}"),
-                "200\ncontent-type: image/png\nx-content-type-options: nosniff\n| PNG",
+                "200\ncontent-type: image/png\nx-content-type-options: nosniff\ncontent-security-policy: sandbox\n| PNG",
             )
             .await;
     }
+    bench
+        .check(
+            &format!("GET /m2m/containers/c {head}\nAccept: text/html,application/xml;q=0.9"),
+            "200\ncontent-type: application/xml\ncontent-security-policy: sandbox",
+        )
+        .await;
     bench
         .check(
             &format!("GET /m2m/containers/c/contentInstances/latest/content {head}\nAccept: text/plain"),

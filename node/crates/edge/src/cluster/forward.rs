@@ -1,12 +1,12 @@
 //! Passes requests from the binding to the shard's leader, and the answers back.
 
 use super::{
-    Contacts, Listings, LiveStreams, Polls, Registrations, UnreachedSubscribers, channel_requests, listing,
-    live, readings,
+    Contacts, Listings, LiveStreams, Polls, Registrations, UnreachedSubscribers, channel_requests, live,
+    readings,
     registration::{check_link, check_registration, is_registration},
     route, text_content,
 };
-use crate::metrics::Metrics;
+use crate::{guard::Guard, metrics::Metrics};
 use banyan_binding::{
     Handler,
     handler::{Exchange, LiveSelection, LiveStream, SelectedLines, Selection},
@@ -29,6 +29,7 @@ pub(crate) struct Forwarder {
     pub(crate) client: Client,
     /// Time limit for a request as a whole.
     pub(crate) timeout: Duration,
+    pub(crate) guard: Arc<Guard>,
     pub(crate) polls: Polls,
     pub(crate) listings: Listings,
     pub(crate) live: LiveStreams,
@@ -218,12 +219,12 @@ impl Forwarder {
         request.listing = Listing::First;
         let response = self.handle(request.clone()).await;
         let Some(next) = response.next.clone() else { return response.into() };
-        match self.listings.rest(&self.client, request, next) {
-            Some(rest) => Exchange { response, handed: None, rest: Some(rest) },
-            None => {
-                self.metrics.full.listings.inc();
-                listing::full().into()
+        match self.guard.take_listing(&request.requesting_entity) {
+            Ok(permit) => {
+                let rest = Some(self.listings.rest(&self.client, request, next, permit));
+                Exchange { response, handed: None, rest }
             }
+            Err(full) => (*full).into(),
         }
     }
 }

@@ -5,7 +5,10 @@
 //!
 //! Invariant: a listing counts towards the limit until its last page was taken or its connection is gone.
 
-use banyan_binding::handler::{ListingError, Page, Pages};
+use banyan_binding::{
+    FairPermit,
+    handler::{ListingError, Page, Pages},
+};
 use banyan_client::Client;
 use banyan_model::{
     Body, RequestPrimitive, ResponsePrimitive, StatusCode, Value,
@@ -17,7 +20,7 @@ use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     time::Instant,
 };
-use tracing::debug;
+use tracing::warn;
 
 /// Retry-After for a listing above the limit, in milliseconds.
 const RETRY_AFTER_MS: u32 = 1_000;
@@ -36,7 +39,7 @@ struct OpenListing {
     request: RequestPrimitive,
     next: Option<ListPlace>,
     timeout: Duration,
-    _permit: OwnedSemaphorePermit,
+    _permit: FairPermit,
 }
 
 impl Listings {
@@ -46,21 +49,28 @@ impl Listings {
     }
 
     /// Returns the permit for a listing with several pages; `None` if there are too many.
+    #[allow(dead_code, reason = "readings move to the guard")]
     pub(super) fn permit(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.permits).try_acquire_owned().ok()
     }
 
-    /// Returns the pages after the first one of `request`; `None` if there are too many listings.
-    pub(crate) fn rest(&self, client: &Client, request: RequestPrimitive, next: ListPlace) -> Option<Pages> {
-        let permit = self.permit()?;
+    /// Returns the pages after the first one of `request`.
+    pub(crate) fn rest(
+        &self,
+        client: &Client,
+        request: RequestPrimitive,
+        next: ListPlace,
+        permit: FairPermit,
+    ) -> Pages {
         let client = client.clone();
         let timeout = self.timeout;
         let listing = OpenListing { client, request, next: Some(next), timeout, _permit: permit };
-        Some(Pages::new(stream::try_unfold(listing, OpenListing::step)))
+        Pages::new(stream::try_unfold(listing, OpenListing::step))
     }
 }
 
 /// Returns the answer for a listing above the limit.
+#[allow(dead_code, reason = "readings move to the guard")]
 pub(crate) fn full() -> ResponsePrimitive {
     ResponsePrimitive {
         info: "too many long listings at once".to_owned(),
@@ -75,7 +85,7 @@ impl OpenListing {
         match self.page(place).await {
             Ok(page) => Ok(Some((page, self))),
             Err(why) => {
-                debug!(target = %self.request.target, why, "a listing broke off");
+                warn!(target = %self.request.target, why, "a listing broke off");
                 Err(ListingError(why))
             }
         }

@@ -5,9 +5,9 @@
 //! edge goes on: ids ascend in the order of arrival, also in a container that was deleted and made again.
 
 use super::{Forwarder, text_content};
-use crate::{config::Config, metrics::GaugeGuard};
+use crate::metrics::GaugeGuard;
 use banyan_binding::{
-    Handler,
+    FairPermit, Handler,
     handler::{EventId, LiveContent, LiveEnd, LiveEvent, LiveSelection, LiveStream},
 };
 use banyan_client::{
@@ -15,7 +15,7 @@ use banyan_client::{
     observe::{Arrival, News, Observation, Observer, Position},
 };
 use banyan_codec::readings::stored;
-use banyan_metrics::{Counter, Gauge};
+use banyan_metrics::Gauge;
 use banyan_model::{
     Path, Refusal, Representation, RequestPrimitive, ResourceType, ResponsePrimitive, StatusCode, Value,
     filter::FilterCriteria,
@@ -23,16 +23,11 @@ use banyan_model::{
     readings::{MeasuredInstance, READINGS, ReadingsQuery, ReadingsRequest},
 };
 use futures_util::stream;
-use std::{sync::Arc, time::Duration};
-use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore},
-    time::{Instant, sleep},
-};
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
-/// Retry-After for a stream above the limit, in milliseconds.
-const RETRY_AFTER_MS: u32 = 5_000;
 /// Time for which a client waits for the container's leader before its stream begins all the same.
 const LEADER_WITHIN: Duration = Duration::from_secs(2);
 /// Pause before a container is observed again.
@@ -41,10 +36,8 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// The live streams of this edge.
 #[derive(Clone)]
 pub(crate) struct LiveStreams {
-    permits: Arc<Semaphore>,
     stop: CancellationToken,
     open: Gauge,
-    refused: Counter,
 }
 
 /// An open stream.
@@ -61,38 +54,14 @@ struct Watch {
     last: Option<EventId>,
     /// Said first, so that a client whose connection breaks before the first event misses nothing.
     first: Option<LiveEvent>,
-    _permit: OwnedSemaphorePermit,
+    _permit: FairPermit,
     _open: GaugeGuard<Gauge>,
 }
 
 impl LiveStreams {
-    /// Creates the limit for streams, which end at `stop`. `open` has their number, `refused` counts those above the limit.
-    pub(crate) fn new(
-        config: &Config,
-        stop: CancellationToken,
-        open: Gauge,
-        refused: Counter,
-    ) -> LiveStreams {
-        let permits = Arc::new(Semaphore::new(config.limits.streams_max.min(Semaphore::MAX_PERMITS)));
-        LiveStreams { permits, stop, open, refused }
-    }
-
-    /// Returns the permit for a stream; `None` if there are too many.
-    fn permit(&self) -> Option<OwnedSemaphorePermit> {
-        let permit = Arc::clone(&self.permits).try_acquire_owned().ok();
-        if permit.is_none() {
-            self.refused.inc();
-        }
-        permit
-    }
-}
-
-/// Returns the answer for a stream above the limit.
-fn full() -> ResponsePrimitive {
-    ResponsePrimitive {
-        info: "too many live streams at once".to_owned(),
-        retry_after_ms: Some(RETRY_AFTER_MS),
-        ..ResponsePrimitive::status(StatusCode::ServiceUnavailable)
+    /// Creates the state of streams, which end at `stop`. `open` has their number.
+    pub(crate) fn new(stop: CancellationToken, open: Gauge) -> LiveStreams {
+        LiveStreams { stop, open }
     }
 }
 
@@ -103,7 +72,7 @@ pub(super) async fn watch(
     selection: LiveSelection,
 ) -> Result<LiveStream, ResponsePrimitive> {
     let newest = newest(forwarder, &request).await?;
-    let permit = forwarder.live.permit().ok_or_else(full)?;
+    let permit = forwarder.guard.take_stream(&request.requesting_entity).map_err(|full| *full)?;
     let LiveSelection { names, newest: count, after } = selection;
     let (last, beginning) = match (after, count) {
         (None, Some(count)) => (None, Position::before_last(count)),
@@ -127,7 +96,11 @@ pub(super) async fn watch(
         _permit: permit,
         _open: open,
     };
-    watch.observe(LEADER_WITHIN).await?;
+    match watch.observe(LEADER_WITHIN).await {
+        // The node has reached `request.observers_max`, and waiting would look like a container without new values.
+        Err(full @ RequestError::Busy { .. }) => return Err(full.response()),
+        opened => watch.wait_or_fail(opened)?,
+    }
     Ok(LiveStream::new(stream::unfold(watch, |mut watch| async {
         let event = watch.next().await?;
         Some((event, watch))
@@ -145,8 +118,10 @@ async fn newest(
         latest.target = container.child("contentInstances").child("latest");
         latest.filter = Ok(FilterCriteria { meta_data_only: true, ..filter.clone() });
         let answer = forwarder.handle(latest).await;
-        if let Some(id) = answer.etag.and_then(|etag| etag.parse().ok()) {
-            return Ok(Some(id));
+        if let Some(id) = answer.etag.and_then(|etag| etag.parse::<EventId>().ok()) {
+            // A watch orders a forwarded instance by its arrival, not by the creationTime in its eTag.
+            let arrival = answer.last_modified.unwrap_or(id.creation_time).max(id.creation_time);
+            return Ok(Some(EventId { creation_time: arrival, ..id }));
         }
     }
     // The container is empty, or the client gets the answer that it gets without a stream.
@@ -164,14 +139,21 @@ async fn newest(
 
 impl Watch {
     /// Opens an observer, if the container has a leader within this time.
-    async fn observe(&mut self, patience: Duration) -> Result<(), ResponsePrimitive> {
+    async fn observe(&mut self, patience: Duration) -> Result<(), RequestError> {
         let observation = Observation {
             scope: self.container.clone(),
             entity: self.request.requesting_entity.clone(),
             since: Some(self.beginning.clone()),
         };
-        match self.forwarder.client.observe(observation, Instant::now() + patience).await {
-            Ok(observer) => self.observer = Some(observer),
+        self.observer = Some(self.forwarder.client.observe(observation, Instant::now() + patience).await?);
+        Ok(())
+    }
+
+    /// Returns the response for a failure to open an observer, unless a later attempt may succeed.
+    #[allow(clippy::result_large_err, reason = "the response is passed on by value")]
+    fn wait_or_fail(&self, opened: Result<(), RequestError>) -> Result<(), ResponsePrimitive> {
+        match opened {
+            Ok(()) => {}
             Err(failure) if failure.retry_after().is_some() => {
                 debug!(container = %self.container, %failure, "a live stream waits");
             }
@@ -199,7 +181,8 @@ impl Watch {
         loop {
             let Some(observer) = &mut self.observer else {
                 sleep(PAUSE).await;
-                self.observe(self.forwarder.timeout).await.map_err(refused)?;
+                let opened = self.observe(self.forwarder.timeout).await;
+                self.wait_or_fail(opened).map_err(refused)?;
                 continue;
             };
             match observer.next_news().await {

@@ -10,19 +10,19 @@
 //!
 //! Invariant: a poll counts towards the limit from its beginning until its message was confirmed.
 
-use crate::config::{Config, millis};
+use crate::{
+    config::{Config, millis},
+    guard::Guard,
+};
 use banyan_binding::{
+    FairPermit,
     handler::{Exchange, SentCallback},
     http::sending_ended,
 };
 use banyan_client::Client;
-use banyan_metrics::Counter;
 use banyan_model::{Path, RequestPrimitive, ResponsePrimitive, StatusCode};
 use std::{sync::Arc, time::Duration};
-use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore},
-    time::{Instant, sleep_until},
-};
+use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
@@ -36,34 +36,24 @@ const PAUSE: Duration = Duration::from_millis(200);
 const CONFIRM: Duration = Duration::from_secs(5);
 /// Time for which a poll goes on after its client has ended its sending side.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// Retry-After for a poll above the limit, in milliseconds.
-const RETRY_AFTER_MS: u32 = 1_000;
 
 /// The polls of this edge.
 #[derive(Clone)]
 pub(crate) struct Polls {
-    permits: Arc<Semaphore>,
+    guard: Arc<Guard>,
     timeout: Duration,
     stop: CancellationToken,
-    refused: Counter,
 }
 
 impl Polls {
-    /// Creates the limit for polls; `refused` counts those above it.
-    pub(crate) fn new(config: &Config, stop: CancellationToken, refused: Counter) -> Polls {
-        let permits = Arc::new(Semaphore::new(config.limits.polls_max.min(Semaphore::MAX_PERMITS)));
-        Polls { permits, timeout: millis(config.poll_timeout_ms), stop, refused }
+    pub(crate) fn new(config: &Config, stop: CancellationToken, guard: Arc<Guard>) -> Polls {
+        Polls { guard, timeout: millis(config.poll_timeout_ms), stop }
     }
 
     pub(crate) async fn poll(&self, client: &Client, channel: Path, request: RequestPrimitive) -> Exchange {
-        let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() else {
-            self.refused.inc();
-            let full = ResponsePrimitive {
-                info: "too many polls at once".to_owned(),
-                retry_after_ms: Some(RETRY_AFTER_MS),
-                ..ResponsePrimitive::status(StatusCode::ServiceUnavailable)
-            };
-            return full.into();
+        let permit = match self.guard.take_poll(&request.requesting_entity) {
+            Ok(permit) => permit,
+            Err(full) => return (*full).into(),
         };
         let answer = tokio::select! {
             answer = self.ask(client, &request) => answer,
@@ -107,7 +97,7 @@ impl Polls {
     }
 }
 
-fn confirm(client: Client, channel: Path, sequence: u64, permit: OwnedSemaphorePermit) {
+fn confirm(client: Client, channel: Path, sequence: u64, permit: FairPermit) {
     tokio::spawn(async move {
         // An unconfirmed message goes to the next poll: better twice than never.
         if let Err(failure) = client.taken(&channel, sequence, Instant::now() + CONFIRM).await {

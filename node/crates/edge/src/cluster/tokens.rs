@@ -5,15 +5,13 @@
 //! an answer that was under way then is not cached. If the edge cannot reach the cluster, a revoked token ends with its
 //! minute. The two caches are bounded and separate, so that invented tokens do not displace real ones.
 
-use super::Revocable;
 use banyan_binding::identity::{Digest, LookUpFuture, TokenLookup};
 use banyan_client::{
     Client, RequestError,
     keys::{Closure, Closures, Token},
 };
-use banyan_model::{Entity, Refusal, StatusCode};
+use banyan_model::{Entity, Refusal, StatusCode, Timestamp};
 use banyan_program::clock;
-use futures_util::future::{BoxFuture, ready};
 use parking_lot::Mutex;
 use std::{
     collections::{HashMap, VecDeque},
@@ -34,6 +32,13 @@ const LOOK_UP_MAX: Duration = Duration::from_secs(2);
 /// Result of a look-up; `Err` if it failed.
 type LookUpResult = Result<Option<Token>, ()>;
 
+/// A token that is neither expired nor revoked.
+#[derive(Clone)]
+pub(crate) struct ValidToken {
+    entity: Entity,
+    pub(crate) expires: Option<Timestamp>,
+}
+
 /// Cached tokens, see the module.
 pub(crate) struct Tokens {
     client: Client,
@@ -43,7 +48,7 @@ pub(crate) struct Tokens {
 
 #[derive(Default)]
 struct Memory {
-    entities: ExpiringCache<Entity>,
+    entities: ExpiringCache<ValidToken>,
     unknown: ExpiringCache<()>,
     lookups: HashMap<Digest, Arc<OnceCell<LookUpResult>>>,
 }
@@ -53,8 +58,34 @@ impl Tokens {
         Tokens { client, timeout: timeout.min(LOOK_UP_MAX), memory: Mutex::default() }
     }
 
+    /// Returns a token; `None` if it is unknown, expired or revoked.
+    ///
+    /// # Errors
+    /// The token is not cached and the cluster cannot be queried now.
+    pub(crate) async fn find(&self, digest: Digest) -> Result<Option<ValidToken>, Refusal> {
+        let unavailable = |info| Refusal::new(StatusCode::ServiceUnavailable, info);
+        let cell = {
+            let mut memory = self.memory.lock();
+            let now = Instant::now();
+            if let Some(valid) = memory.entities.get(&digest, now) {
+                return Ok(Some(valid.clone()));
+            }
+            if memory.unknown.get(&digest, now).is_some() {
+                return Ok(None);
+            }
+            if memory.lookups.len() >= LOOKUPS_MAX && !memory.lookups.contains_key(&digest) {
+                return Err(unavailable("Authorization: too many tokens are looked up at once"));
+            }
+            Arc::clone(memory.lookups.entry(digest).or_default())
+        };
+        let question = Question { tokens: self, digest, cell };
+        let token = self.ask(digest, &question.cell).await;
+        let token = token.map_err(|()| unavailable("Authorization: the token cannot be looked up now"))?;
+        Ok(question.finish(token))
+    }
+
     /// Removes revoked tokens; all of them if it is not known which were revoked.
-    fn forget(&self, closures: &Closures) {
+    pub(crate) fn forget(&self, closures: &Closures) {
         let mut memory = self.memory.lock();
         if closures.everything {
             *memory = Memory::default();
@@ -101,37 +132,9 @@ impl Tokens {
     }
 }
 
-impl Revocable for Tokens {
-    fn apply<'a>(&'a self, _asked_at: Instant, closures: &'a Closures) -> BoxFuture<'a, ()> {
-        self.forget(closures);
-        Box::pin(ready(()))
-    }
-}
-
 impl TokenLookup for Tokens {
     fn look_up(&self, digest: Digest) -> LookUpFuture<'_> {
-        Box::pin(async move {
-            let unavailable = |info| Refusal::new(StatusCode::ServiceUnavailable, info);
-            let cell = {
-                let mut memory = self.memory.lock();
-                let now = Instant::now();
-                if let Some(entity) = memory.entities.get(&digest, now) {
-                    return Ok(Some(entity.clone()));
-                }
-                if memory.unknown.get(&digest, now).is_some() {
-                    return Ok(None);
-                }
-                if memory.lookups.len() >= LOOKUPS_MAX && !memory.lookups.contains_key(&digest) {
-                    return Err(unavailable("Authorization: too many tokens are looked up at once"));
-                }
-                Arc::clone(memory.lookups.entry(digest).or_default())
-            };
-            let question = Question { tokens: self, digest, cell };
-            let token = self.ask(digest, &question.cell).await;
-            let token =
-                token.map_err(|()| unavailable("Authorization: the token cannot be looked up now"))?;
-            Ok(question.finish(token))
-        })
+        Box::pin(async move { Ok(self.find(digest).await?.map(|valid| valid.entity)) })
     }
 }
 
@@ -148,24 +151,24 @@ impl Question<'_> {
     }
 
     /// Caches the answer, unless the token was removed meanwhile.
-    fn finish(&self, token: Option<Token>) -> Option<Entity> {
+    fn finish(&self, token: Option<Token>) -> Option<ValidToken> {
         let time_left = token.as_ref().map(|token| time_left(token, clock::since_1970()));
-        let entity = token
+        let valid = token
             .filter(|_| time_left.is_some_and(|time_left| !time_left.is_zero()))
-            .map(|token| self.tokens.entity(&token));
+            .map(|token| ValidToken { entity: self.tokens.entity(&token), expires: token.expires });
         let mut memory = self.tokens.memory.lock();
         if self.is_current(&memory) {
             let now = Instant::now();
-            match &entity {
-                Some(entity) => {
+            match &valid {
+                Some(valid) => {
                     let time_left = time_left.unwrap_or_default().min(KNOWN_FOR);
-                    memory.entities.insert(self.digest, entity.clone(), now + time_left);
+                    memory.entities.insert(self.digest, valid.clone(), now + time_left);
                 }
                 None => memory.unknown.insert(self.digest, (), now + UNKNOWN_FOR),
             }
             memory.lookups.remove(&self.digest);
         }
-        entity
+        valid
     }
 }
 
@@ -233,7 +236,6 @@ impl fmt::Debug for Tokens {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use banyan_model::Timestamp;
 
     fn digest(number: usize) -> Digest {
         let mut digest = [0; 32];

@@ -8,8 +8,10 @@ use banyan_program::settings_sample;
 use serde::{Deserialize, Serialize};
 use std::{
     fs,
+    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
 };
+use toml::{Spanned, Table};
 
 /// One credential: `user` and `password`, or `token`, or `certificate`.
 #[derive(Clone, Deserialize, Serialize)]
@@ -42,6 +44,31 @@ pub struct FurtherCredentials {
     pub(super) file: PathBuf,
     pub(super) credentials: Vec<CredentialEntry>,
     pub(super) keys: Vec<KeyEntry>,
+    stamp: Option<FileStamp>,
+}
+
+/// Metadata that changes when a file is written or replaced.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct FileStamp {
+    inode: u64,
+    bytes: u64,
+    /// Unlike the modification time, it cannot be preserved by a copy.
+    changed: (i64, i64),
+}
+
+impl FileStamp {
+    /// Returns `None` if the file is missing.
+    pub(crate) fn of(file: &Path) -> Option<FileStamp> {
+        let file = fs::metadata(file).ok()?;
+        Some(FileStamp { inode: file.ino(), bytes: file.len(), changed: (file.ctime(), file.ctime_nsec()) })
+    }
+}
+
+impl CredentialEntry {
+    fn is_complete(&self) -> bool {
+        let kinds = [&self.user, &self.token, &self.certificate].into_iter().flatten().count();
+        kinds == 1 && self.user.is_some() == self.password.is_some()
+    }
 }
 
 impl FurtherCredentials {
@@ -61,13 +88,21 @@ impl FurtherCredentials {
             keys: Vec<KeyEntry>,
         }
         let file = file.to_owned();
+        // Taken first, so that a file that changes while it is read is read again.
+        let stamp = FileStamp::of(&file);
         let text = match fs::read_to_string(&file) {
             Ok(text) => text,
             Err(source) => return Err(ConfigError::Read { file, source }),
         };
-        match toml::from_str(&text) {
+        let parsed = toml::from_str::<CredentialFile>(&text);
+        if !parsed.as_ref().is_ok_and(|parsed| parsed.credentials.iter().all(CredentialEntry::is_complete))
+            && let Some(why) = incomplete_entry(&text)
+        {
+            return Err(ConfigError::Parse { file, why });
+        }
+        match parsed {
             Ok(CredentialFile { credentials, coap }) => {
-                Ok(FurtherCredentials { file, credentials, keys: coap.keys })
+                Ok(FurtherCredentials { file, credentials, keys: coap.keys, stamp })
             }
             // The parser's message quotes the line, and with it a secret.
             Err(error) => {
@@ -76,9 +111,82 @@ impl FurtherCredentials {
             }
         }
     }
+
+    pub(crate) fn file(&self) -> &Path {
+        &self.file
+    }
+
+    /// Returns the version of the file that was read.
+    pub(crate) fn stamp(&self) -> Option<FileStamp> {
+        self.stamp
+    }
+
+    /// Returns the number of credentials and keys.
+    pub(crate) fn entries(&self) -> usize {
+        self.credentials.len() + self.keys.len()
+    }
+}
+
+/// Returns the line and the name of the first entry that lacks a field, and that field. It never quotes a secret.
+fn incomplete_entry(text: &str) -> Option<String> {
+    #[derive(Default, Deserialize)]
+    #[serde(default)]
+    struct Entries {
+        credentials: Vec<Spanned<Table>>,
+        coap: Keys,
+    }
+    #[derive(Default, Deserialize)]
+    #[serde(default)]
+    struct Keys {
+        keys: Vec<Spanned<Table>>,
+    }
+    let Entries { credentials, coap } = toml::from_str(text).ok()?;
+    let credentials = (1..).zip(&credentials).map(|(number, entry)| ("credential", number, entry));
+    let keys = (1..).zip(&coap.keys).map(|(number, entry)| ("key", number, entry));
+    credentials.chain(keys).find_map(|(kind, number, entry)| {
+        let fields = entry.get_ref();
+        let has = |field: &str| fields.contains_key(field);
+        let kinds = ["user", "token", "certificate"].into_iter().filter(|field| has(field)).count();
+        let fault = match kind {
+            "key" if !has("identity") => "`identity` is missing",
+            "key" if !has("key") && !has("key_hex") => "`key` or `key_hex` is missing",
+            "credential" if has("user") && !has("password") => "`password` is missing",
+            "credential" if has("password") && !has("user") => "`user` is missing",
+            "credential" if kinds != 1 => "it needs exactly one of `user`, `token` and `certificate`",
+            _ if !has("entity") => "`entity` is missing",
+            _ => return None,
+        };
+        let name = ["user", "identity", "certificate", "entity"]
+            .into_iter()
+            .find_map(|field| Some(format!(" ({field} {:?})", fields.get(field)?.as_str()?)));
+        let line = text.get(..entry.span().start)?.matches('\n').count() + 1;
+        Some(format!("{line}: {kind} {number}{}: {fault}", name.unwrap_or_default()))
+    })
 }
 
 impl Config {
+    /// Returns these settings with new contents of the separate file, after the checks that do not need the SCL's names.
+    pub(crate) fn with_further(&self, further: FurtherCredentials) -> Result<Config, ConfigError> {
+        let config = Config { further: Some(further), ..self.clone() };
+        config.check_open_mode()?;
+        config.devices.check(&config)?;
+        config.pre_shared_keys()?;
+        Ok(config)
+    }
+
+    pub(super) fn lists_credentials(&self) -> bool {
+        let further = self.further.as_ref().map_or(&[][..], |further| &further.credentials);
+        !self.credentials.is_empty() || !further.is_empty()
+    }
+
+    pub(super) fn check_open_mode(&self) -> Result<(), ConfigError> {
+        if self.open && self.lists_credentials() {
+            let why = "either [[credentials]] or open = true, not both";
+            return Err(ConfigError::Setting { setting: "credentials", why });
+        }
+        Ok(())
+    }
+
     /// Returns the credentials of the entities of an SCL with these names.
     pub(crate) fn credentials(&self, scl: Scl) -> Result<Credentials, ConfigError> {
         let credentials = self.all_credentials(scl)?.in_plaintext(self.plaintext_credentials);

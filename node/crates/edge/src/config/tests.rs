@@ -144,6 +144,15 @@ fn a_file_of_credentials_is_checked_as_the_settings_are_and_named() {
             ", line 4: not [[credentials]]",
         ),
         ("[[credentials]]\nentity = \"e\"\npassword = hush", ", line 3: not [[credentials]]"),
+        (
+            "[[credentials]]\ntoken = \"hush\"\nentity = \"e\"\n\n[[credentials]]\nuser = \"meter\"\nentity = \"e\"",
+            ":5: credential 2 (user \"meter\"): `password` is missing",
+        ),
+        ("\n[[credentials]]\ntoken = \"hush\"", ":2: credential 1: `entity` is missing"),
+        (
+            "[[coap.keys]]\nidentity = \"m\"\nkey = \"hush\"",
+            ":1: key 1 (identity \"m\"): `entity` is missing",
+        ),
         ("listen = \"127.0.0.1:0\"", ", line 1: not [[credentials]]"),
         ("[[credentials]]\ntoken = \"\"\nentity = \"e\"", ": credentials: credential 1: token is empty"),
         (

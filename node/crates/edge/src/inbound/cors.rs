@@ -1,7 +1,7 @@
 //! Requests from scripts of web pages (CORS, the Fetch standard). Browsers ask first whether a page of another origin may
 //! send them, and hide the answers of a server that does not allow it.
 
-use crate::config::ANY_PORT;
+use crate::config::covers_origin;
 use banyan_binding::http::Response;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 
@@ -37,7 +37,7 @@ impl Cors {
     pub(crate) fn allowed(&self, headers: &HeaderMap) -> Option<HeaderValue> {
         let origin = headers.get(header::ORIGIN)?;
         let text = origin.to_str().ok()?;
-        self.0.iter().any(|entry| matches(entry, text)).then(|| origin.clone())
+        self.0.iter().any(|entry| covers_origin(entry, text)).then(|| origin.clone())
     }
 
     /// Lets a page of this origin read the response.
@@ -49,42 +49,9 @@ impl Cors {
     }
 }
 
-/// Returns true if an entry of the settings covers an origin. Browsers write origins in lower case.
-fn matches(entry: &str, origin: &str) -> bool {
-    match entry.strip_suffix(ANY_PORT) {
-        _ if entry == "*" => true,
-        Some(host) => {
-            let port = origin.strip_prefix(host).map(|rest| rest.strip_prefix(':').unwrap_or(rest));
-            port.is_some_and(|port| port.bytes().all(|digit| digit.is_ascii_digit()))
-        }
-        None => entry == origin,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::is_origin;
-
-    #[test]
-    fn an_entry_covers_its_origin_and_no_other() {
-        for (entry, origin, covers) in [
-            ("https://app.example.com", "https://app.example.com", true),
-            ("https://app.example.com", "http://app.example.com", false),
-            ("https://app.example.com", "https://app.example.com.evil.org", false),
-            ("http://localhost:*", "http://localhost:5173", true),
-            ("http://localhost:*", "http://localhost", true),
-            ("http://localhost:*", "http://localhost.evil.org", false),
-            ("http://localhost:*", "http://localhost:1.evil.org", false),
-            ("*", "null", true),
-        ] {
-            assert!(is_origin(entry), "{entry}");
-            assert_eq!(matches(entry, origin), covers, "{entry} and {origin}");
-        }
-        for entry in ["app.example.com", "https://app.example.com/", "https://App.example.com", "", "*.org"] {
-            assert!(!is_origin(entry), "{entry}");
-        }
-    }
 
     #[test]
     fn a_browser_gets_a_permission_for_allowed_pages_only() {

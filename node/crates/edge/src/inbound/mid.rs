@@ -93,6 +93,7 @@ impl Inbound for Mid {
         let door = |binding: &Arc<CountingService<WebService>>| {
             Arc::new(MidDoor {
                 binding: Arc::clone(binding),
+                guard: Arc::clone(&edge.guard),
                 client: edge.client.clone(),
                 sessions: Arc::clone(&sessions),
                 registrations: Arc::clone(&edge.registrations),
@@ -115,7 +116,11 @@ impl Inbound for Mid {
         }
         if let (Some(port), Some(tls)) = (self.bootstrap.take(), self.settings.bootstrap.take()) {
             let channel = CertificateChannel::new(tls, BOOTSTRAP_LABEL, certificates());
-            let door = BootstrapDoor { client: edge.client.clone(), metrics: Arc::clone(&edge.metrics) };
+            let door = BootstrapDoor {
+                guard: Arc::clone(&edge.guard),
+                client: edge.client.clone(),
+                metrics: Arc::clone(&edge.metrics),
+            };
             edge.serve(port, Arc::new(channel), Arc::new(door), tasks);
         }
         let sessions = config.has_sessions().then(|| Arc::new(MidSessions { sessions, keys }));

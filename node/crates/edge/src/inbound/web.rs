@@ -38,12 +38,14 @@ impl Inbound for Web {
 
     fn serve(&mut self, edge: &EdgeContext, tasks: &mut JoinSet<()>) -> Result<(), StartError> {
         let point = if edge.point == ReferencePoint::Dia { "dIa" } else { "mIa" };
-        let [service] = edge
-            .with_request_counters(point, [WebService::for_pages(Cors(edge.config.cors.origins.clone()))]);
+        let [service] = edge.with_request_counters(
+            point,
+            [WebService::for_pages(Cors(edge.config.cors.origins.clone()), edge.config.listen)],
+        );
         if let Some(port) = self.plain.take() {
             edge.serve(port, Arc::new(Plain) as Arc<dyn Channel>, Arc::clone(&service), tasks);
         }
-        if let (Some(port), Some(channel)) = (self.tls.take(), edge.tls.clone()) {
+        if let (Some(port), Some(channel)) = (self.tls.take(), edge.tls_of("listen_tls")) {
             edge.serve(port, channel, Arc::clone(&service), tasks);
         }
         self.service = Some(service);

@@ -1,6 +1,7 @@
 //! An edge from outside: HTTP clients in front, a fake node behind, and a subscriber.
 
 mod console;
+mod guard;
 mod listing;
 mod live;
 mod mid;

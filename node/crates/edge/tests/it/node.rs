@@ -46,10 +46,12 @@ pub(crate) struct Node {
     /// Answer to the next poll.
     message: Arc<Mutex<Option<v1::Polled>>>,
     /// Tokens by their digest.
-    tokens: Arc<Mutex<HashMap<Vec<u8>, String>>>,
+    tokens: Arc<Mutex<HashMap<Vec<u8>, v1::Token>>>,
     /// Digests of revoked tokens, in order.
     revoked: watch::Sender<Vec<Vec<u8>>>,
     keys_fail: Arc<AtomicBool>,
+    /// True until an edge has been told that revocations are missing.
+    has_forgotten: Arc<AtomicBool>,
     /// True once an edge has asked for closures.
     is_followed: Arc<AtomicBool>,
     /// Number of members that a collection lists, and number of answers before it is gone.
@@ -145,6 +147,7 @@ impl Node {
             tokens: Arc::default(),
             revoked: watch::Sender::new(Vec::new()),
             keys_fail: Arc::default(),
+            has_forgotten: Arc::default(),
             is_followed: Arc::default(),
             sessions: Arc::default(),
             arrivals: watch::Sender::default(),
@@ -183,7 +186,19 @@ impl Node {
 
     /// Adds a token.
     pub(crate) fn token(&self, token: &str, entity: &str) {
-        self.tokens.lock().expect("no panic").insert(sha256(token), entity.to_owned());
+        self.expiring_token(token, entity, 0);
+    }
+
+    /// Adds a token that expires at this time since 1970.
+    pub(crate) fn expiring_token(&self, token: &str, entity: &str, expires_ms: i64) {
+        let record = v1::Token { entity: entity.to_owned(), expires_ms };
+        self.tokens.lock().expect("no panic").insert(sha256(token), record);
+    }
+
+    /// Revokes a token like a leader that no longer knows which ones it has revoked.
+    pub(crate) fn revoke_token_and_forget(&self, token: &str) {
+        self.tokens.lock().expect("no panic").remove(&sha256(token));
+        self.has_forgotten.store(true, Ordering::Relaxed);
     }
 
     pub(crate) fn revoke_token(&self, token: &str) {
@@ -208,10 +223,7 @@ impl Node {
                     _ if self.keys_fail.load(Ordering::Relaxed) => {
                         Some(keys_answer::Kind::Refused(v1::KeysRefused { why: "a test".to_owned() }))
                     }
-                    Some(entity) => {
-                        let token = v1::Token { entity: entity.clone(), expires_ms: 0 };
-                        Some(keys_answer::Kind::Token(token))
-                    }
+                    Some(token) => Some(keys_answer::Kind::Token(token.clone())),
                     None => None,
                 }
             }
@@ -240,6 +252,9 @@ impl Node {
                 tokens.into_iter().map(|token| v1::Closed { token: token.into(), ..Default::default() }),
             );
             let number = closures.len() as u64 + 1;
+            if self.has_forgotten.swap(false, Ordering::Relaxed) {
+                return v1::Closures { number, closed: Vec::new(), everything: true };
+            }
             if after == 0 || number > after || tokio::time::Instant::now() >= until {
                 let known_count = usize::try_from(after).expect("small").checked_sub(1);
                 let closures = known_count.map_or(Vec::new(), |known_count| closures[known_count..].to_vec());

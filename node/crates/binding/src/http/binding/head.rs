@@ -7,6 +7,7 @@ use crate::{
     request::{
         claims::Claims,
         identity::{self, Identity, Peer},
+        rates::Unmetered,
         target::{self, Address, Destination, Target},
         via,
     },
@@ -39,7 +40,9 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         context: &mut ResponseContext,
     ) -> Result<RequestHead, Box<ResponsePrimitive>> {
         let scl = &self.config.scl;
-        self.count_source(peer).inspect_err(|_| context.is_over_rate = true)?;
+        if is_metered(head) {
+            self.count_source(peer).inspect_err(|_| context.is_over_rate = true)?;
+        }
         let target = target::read(scl, address(head, peer), claims).map_err(refused)?;
         let target = self.with_port(target, &head.headers).await;
         let reached_at = self.reached_at(&target, peer);
@@ -85,6 +88,9 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         if let Some(tap) = head.extensions.get::<RequestTap>() {
             tap.entity(entity);
         }
+        if !is_metered(head) {
+            return Ok(());
+        }
         self.rates.by_entity(&self.config.scl, || self.identity.payer(peer, entity), &self.refused)
     }
 
@@ -122,6 +128,10 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             .zip(used)
             .is_some_and(|(public, used)| normal(public.authority) == normal(used))
     }
+}
+
+fn is_metered(head: &Parts) -> bool {
+    head.extensions.get::<Unmetered>().is_none()
 }
 
 fn address<'a>(head: &'a Parts, peer: &Peer) -> Address<'a> {

@@ -4,12 +4,16 @@
 //! certificate of another role (node, edge, device of mId) is always refused here. A certificate that names no entity
 //! proves nothing, so the request needs another credential.
 
-use super::CredentialError;
+use super::{
+    CredentialError,
+    reference::{Fingerprint, fingerprint},
+};
 use crate::tls::certificate;
 use banyan_model::{Entity, Refusal, Scl, StatusCode, Uri, security::M2mNodeId};
 use rustls::pki_types::CertificateDer;
 use std::collections::HashMap;
 
+const KIND: &str = "certificate";
 const APPLICATION_URN: &str = "urn:banyan:app:";
 
 /// The operator's list of certificates.
@@ -23,15 +27,47 @@ pub(super) struct Certificates {
 
 impl Certificates {
     /// Adds a certificate. `subject` is its SHA-256 in hexadecimal digits, with or without colons, or its commonName.
-    pub(super) fn add(&mut self, at: usize, subject: &str, entity: Entity) -> Result<(), CredentialError> {
-        let before = match certificate::fingerprint(subject) {
-            Some(digest) => self.by_digest.insert(digest, entity),
-            None => self.by_name.insert(subject.to_owned(), entity),
+    /// Returns the fingerprint of the entry.
+    pub(super) fn add(
+        &mut self,
+        at: usize,
+        subject: &str,
+        entity: Entity,
+    ) -> Result<Fingerprint, CredentialError> {
+        let (entry, before) = match certificate::fingerprint(subject) {
+            Some(digest) => (fingerprint(KIND, &digest, "", &entity), self.by_digest.insert(digest, entity)),
+            None => (
+                fingerprint(KIND, subject.as_bytes(), "", &entity),
+                self.by_name.insert(subject.to_owned(), entity),
+            ),
         };
         match before {
-            None => Ok(()),
+            None => Ok(entry),
             Some(_) => Err(CredentialError::CertificateTwice { at }),
         }
+    }
+
+    /// Returns the fingerprint of the entry that maps a certificate to `entity`; `None` if the request needs no entry.
+    /// `is_sole_proof`: the request has no password or token.
+    pub(super) fn entry(
+        &self,
+        scl: &Scl,
+        leaf: &CertificateDer<'_>,
+        entity: &Entity,
+        is_sole_proof: bool,
+    ) -> Option<Fingerprint> {
+        let digest = certificate::sha256(leaf);
+        let by_digest = fingerprint(KIND, &digest, "", entity);
+        if self.by_digest.contains_key(&digest) {
+            return Some(by_digest);
+        }
+        let name = certificate::common_name(leaf).ok().flatten();
+        if let Some(name) = name.filter(|name| self.by_name.contains_key(name)) {
+            return Some(fingerprint(KIND, name.as_bytes(), "", entity));
+        }
+        // If the certificate no longer names the entity, its entry was deleted after the request was identified.
+        let names_entity = self.entity(scl, leaf).is_ok_and(|named| named.as_ref() == Some(entity));
+        (is_sole_proof && !names_entity).then_some(by_digest)
     }
 
     /// Returns the entity of a certificate; `None` if it names none.

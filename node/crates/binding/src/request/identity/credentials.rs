@@ -3,12 +3,20 @@
 //! Every credential in a request must be valid, and all must be for the same entity.
 
 use super::{
-    Authorization, Claims, Digest, Identification, Identity, Peer, ResolveFuture, TokenClaim, TokenLookup,
-    authorization, certificates::Certificates, claimed_entity, missing, no_proof, not_accepted, token,
+    Authorization, Claims, CredentialRef, Digest, Identification, Identity, Peer, ResolveFuture, TokenClaim,
+    TokenLookup, authorization,
+    certificates::Certificates,
+    claimed_entity, missing, no_proof, not_accepted,
+    reference::{Fingerprint, fingerprint},
+    token,
 };
-use crate::percent;
-use banyan_model::{Entity, Refusal, Scl, StatusCode};
-use std::{collections::HashMap, fmt, sync::Arc};
+use crate::{percent, tls::certificate};
+use banyan_model::{Entity, Refusal, Scl, StatusCode, Timestamp};
+use std::{
+    collections::{HashMap, HashSet},
+    fmt,
+    sync::Arc,
+};
 use subtle::ConstantTimeEq;
 
 /// A password or token; its debug output is `***`.
@@ -64,13 +72,15 @@ pub enum CredentialError {
 }
 
 /// Checks HTTP Basic and bearer tokens against the list. Secrets are compared in constant time, except for their
-/// length, which is not secret. All tokens of the list are compared, so that the time does not reveal a partial match.
+/// length, which is not secret. Tokens are looked up by their SHA-256, so the time does not reveal a partial match.
 #[derive(Debug)]
 pub struct Credentials {
     scl: Scl,
     users: HashMap<String, (Secret, Entity)>,
-    tokens: Vec<(Secret, Entity)>,
+    tokens: HashMap<Digest, Entity>,
     certificates: Certificates,
+    /// One for each entry of the list.
+    fingerprints: HashSet<Fingerprint>,
     /// Looks up tokens that are not in the list.
     cluster: Option<Arc<dyn TokenLookup>>,
     /// True if passwords and tokens are accepted over unencrypted connections.
@@ -83,7 +93,8 @@ impl Credentials {
         let none = Credentials {
             scl,
             users: HashMap::new(),
-            tokens: Vec::new(),
+            tokens: HashMap::new(),
+            fingerprints: HashSet::new(),
             certificates: Certificates::default(),
             cluster: None,
             plaintext: false,
@@ -118,6 +129,39 @@ impl Credentials {
         self
     }
 
+    /// Returns a reference to the credentials with which a request was identified as `entity`. If the list has changed
+    /// since then and no longer has them, the reference is invalid.
+    pub fn reference(&self, peer: &Peer, claims: &Claims<'_>, entity: &Entity) -> CredentialRef {
+        let mut reference = CredentialRef::default();
+        let authorization = authorization(claims).ok().flatten();
+        match &authorization {
+            Some(Authorization::Basic { user, password }) => {
+                let user = self.account(user).map_or(user, |(listed, _)| listed);
+                reference.listed.push(fingerprint("user", user.as_bytes(), password, entity));
+            }
+            Some(Authorization::Bearer(bearer)) => match self.token(bearer) {
+                Some(Proof::Token(digest)) => reference.token = Some(digest),
+                _ => reference.listed.push(fingerprint("token", &[], bearer, entity)),
+            },
+            Some(Authorization::Other) | None => {}
+        }
+        if let Some(leaf) = peer.certificates.first() {
+            reference.listed.extend(self.certificates.entry(
+                &self.scl,
+                leaf,
+                entity,
+                authorization.is_none(),
+            ));
+            reference.expires =
+                certificate::expires(leaf).ok().map(|seconds| Timestamp(seconds.saturating_mul(1_000)));
+        }
+        reference
+    }
+
+    pub(super) fn contains(&self, fingerprint: &Fingerprint) -> bool {
+        self.fingerprints.contains(fingerprint)
+    }
+
     fn add(&mut self, at: usize, credential: Credential) -> Result<(), CredentialError> {
         let filled = |text: &str, what| {
             if text.trim().is_empty() { Err(CredentialError::Empty { at, what }) } else { Ok(()) }
@@ -131,40 +175,43 @@ impl Credentials {
                 if self.users.contains_key(&user) {
                     return Err(CredentialError::UserTwice { at, user });
                 }
+                self.fingerprints.insert(fingerprint("user", user.as_bytes(), &password.0, &entity));
                 self.users.insert(user, (password, entity));
             }
             Credential::Bearer { token, entity } => {
                 filled(&token.0, "token")?;
                 filled(&entity, "entity")?;
-                if self.tokens.iter().any(|(known, _)| *known == token) {
+                let entity = self.scl.entity(&entity);
+                self.fingerprints.insert(fingerprint("token", &[], &token.0, &entity));
+                if self.tokens.insert(token::sha256(token.0.as_bytes()), entity).is_some() {
                     return Err(CredentialError::TokenTwice { at });
                 }
-                self.tokens.push((token, self.scl.entity(&entity)));
             }
             Credential::Certificate { subject, entity } => {
                 filled(&subject, "certificate")?;
                 filled(&entity, "entity")?;
-                self.certificates.add(at, &subject, self.scl.entity(&entity))?;
+                self.fingerprints.insert(self.certificates.add(at, &subject, self.scl.entity(&entity))?);
             }
         }
         Ok(())
     }
 
-    fn user(&self, user: &str, password: &str) -> Option<&Entity> {
-        let decoded = percent::decode(user, false);
-        let account = self.users.get(user).or_else(|| self.users.get(decoded.as_deref()?));
-        let (expected, entity) = account?;
-        same(&expected.0, password).then_some(entity)
+    /// Returns the listed user with its password and entity.
+    fn account(&self, user: &str) -> Option<(&String, &(Secret, Entity))> {
+        self.users.get_key_value(user).or_else(|| self.users.get_key_value(&percent::decode(user, false)?))
     }
 
-    fn token(&self, token: &str) -> Option<&Entity> {
-        let mut owner = None;
-        for (expected, entity) in &self.tokens {
-            if same(&expected.0, token) {
-                owner = Some(entity);
-            }
+    fn user(&self, user: &str, password: &str) -> Option<Proof<'_>> {
+        let (_, (expected, entity)) = self.account(user)?;
+        same(&expected.0, password).then_some(Proof::Entity(entity))
+    }
+
+    fn token(&self, token: &str) -> Option<Proof<'_>> {
+        let digest = token::sha256(token.as_bytes());
+        match self.tokens.get(&digest) {
+            Some(entity) => Some(Proof::Entity(entity)),
+            None => (self.cluster.is_some() && token::is_well_formed(token)).then_some(Proof::Token(digest)),
         }
-        owner
     }
 }
 
@@ -187,18 +234,12 @@ impl Credentials {
                 "Authorization: not taken over a connection without TLS; whatever was sent is to be changed";
             return Err(Refusal::new(StatusCode::Forbidden, info));
         }
-        let listed = match &authorization {
+        let proof = match &authorization {
             Authorization::Basic { user, password } => self.user(user, password),
             Authorization::Bearer(token) => self.token(token),
             Authorization::Other => None,
         };
-        match (listed, authorization) {
-            (Some(entity), _) => Ok(Proof::Entity(entity)),
-            (None, Authorization::Bearer(bearer)) if self.cluster.is_some() => {
-                token::digest(bearer).map(Proof::Token).ok_or_else(not_accepted)
-            }
-            (None, _) => Err(not_accepted()),
-        }
+        proof.ok_or_else(not_accepted)
     }
 }
 

@@ -26,12 +26,15 @@ pub trait TokenLookup: fmt::Debug + Send + Sync + 'static {
     fn look_up(&self, digest: Digest) -> LookUpFuture<'_>;
 }
 
-/// Returns the digest of a text that has the format of a token.
-pub(super) fn digest(token: &str) -> Option<Digest> {
-    let random = token.strip_prefix(TOKEN_PREFIX)?;
+/// Returns true if a text has the format of the cluster's tokens.
+pub(super) fn is_well_formed(token: &str) -> bool {
     let is_base64url = |octet: u8| octet.is_ascii_alphanumeric() || octet == b'-' || octet == b'_';
-    (random.len() == TOKEN_CHARACTERS && random.bytes().all(is_base64url)).then_some(())?;
+    let random = token.strip_prefix(TOKEN_PREFIX);
+    random.is_some_and(|random| random.len() == TOKEN_CHARACTERS && random.bytes().all(is_base64url))
+}
+
+pub(super) fn sha256(bytes: &[u8]) -> Digest {
     let mut octets = [0; 32];
-    octets.copy_from_slice(digest::digest(&digest::SHA256, token.as_bytes()).as_ref());
-    Some(octets)
+    octets.copy_from_slice(digest::digest(&digest::SHA256, bytes).as_ref());
+    octets
 }

@@ -32,7 +32,7 @@ impl MidSessions {
         let MidSessions { sessions, keys } = self;
         if !closures.is_empty() {
             let ended = sessions.close(closures);
-            keys.forget();
+            keys.evict(closures);
             info!(closed = closures.len(), ended, "sessions closed");
         }
         if everything {

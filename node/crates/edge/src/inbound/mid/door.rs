@@ -3,6 +3,7 @@
 use super::{NetworkRegistry, Sessions, creation};
 use crate::{
     cluster::Registrations,
+    guard::Guard,
     inbound::web::WebService,
     metrics::{CountingService, Metrics},
 };
@@ -22,6 +23,7 @@ const CONNECTION: &str = "/m2m/connection";
 
 /// Service of the bootstrap listener: one resource with one method.
 pub(super) struct BootstrapDoor {
+    pub(super) guard: Arc<Guard>,
     pub(super) client: Client,
     pub(super) metrics: Arc<Metrics>,
 }
@@ -29,6 +31,9 @@ pub(super) struct BootstrapDoor {
 impl Service for BootstrapDoor {
     async fn call(&self, request: Request<Incoming>, peer: &Peer) -> Response {
         let head = Head::of(&request);
+        if let Err(rejection) = self.guard.count_source(peer.address) {
+            return head.over_rate(rejection);
+        }
         let answer = match (request.uri().path(), &peer.session) {
             (BOOTSTRAP, Some(session)) if head.is_post => {
                 creation::bootstrap(&self.client, session, peer).await
@@ -43,6 +48,7 @@ impl Service for BootstrapDoor {
 
 /// Service of a listener for mId: sets up the service connection, then passes requests to the binding.
 pub(super) struct MidDoor {
+    pub(super) guard: Arc<Guard>,
     pub(super) binding: Arc<CountingService<WebService>>,
     pub(super) client: Client,
     pub(super) sessions: Arc<Sessions>,
@@ -62,6 +68,9 @@ impl Service for MidDoor {
         let refuse = |status, why: &str| head.write(Err(Box::new(Refusal::new(status, why).into())));
         let scl = match &peer.session {
             Some(session) if is_connection => {
+                if let Err(rejection) = self.guard.count_source(peer.address) {
+                    return head.over_rate(rejection);
+                }
                 let client = &self.client;
                 let sessions = &*self.sessions;
                 let answer = if head.is_post {
@@ -99,6 +108,12 @@ struct Head {
 impl Head {
     fn of(request: &Request<Incoming>) -> Head {
         Head { is_post: request.method() == http::Method::POST, format: format(request.headers()) }
+    }
+
+    fn over_rate(&self, rejection: Box<ResponsePrimitive>) -> Response {
+        let mut response = self.write(Err(rejection));
+        *response.status_mut() = http::StatusCode::TOO_MANY_REQUESTS;
+        response
     }
 
     fn write(&self, answer: Result<Struct, Box<ResponsePrimitive>>) -> Response {

@@ -14,7 +14,10 @@ use banyan_binding::{
     mid::KeyLookup,
     session::{Key, KeyOwner},
 };
-use banyan_client::{Client, RequestError, keys::ResolvedKey};
+use banyan_client::{
+    Client, RequestError,
+    keys::{Closure, ResolvedKey},
+};
 use parking_lot::Mutex;
 use std::{
     collections::{HashMap, hash_map},
@@ -79,7 +82,19 @@ impl<R: KeySource> Keys<R> {
         Keys { source, sessions, cache: Mutex::default() }
     }
 
-    /// Forgets all cached keys, after something was closed.
+    /// Evicts the keys that were revoked, and those of revoked nodes.
+    pub(crate) fn evict(&self, closures: &[Closure]) {
+        let is_revoked = |cached: &ResolvedKey| {
+            closures.iter().any(|closure| match closure {
+                Closure::Key(key) => *key == cached.key,
+                Closure::Node(node) => *node == cached.node,
+                Closure::Token(_) => false,
+            })
+        };
+        self.cache.lock().keys.retain(|_, (cached, _)| !is_revoked(cached));
+    }
+
+    /// Forgets all cached keys, when it is not known which were revoked.
     pub(crate) fn forget(&self) {
         self.cache.lock().keys.clear();
     }

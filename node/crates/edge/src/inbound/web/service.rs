@@ -1,15 +1,19 @@
 //! The resource tree over HTTP, for all listeners that offer it.
 
 use super::{onem2m::Cse, welcome};
-use crate::inbound::{ClusterContext, EdgeBinding, EdgeContext, cors::Cors};
+use crate::{
+    guard::host_header,
+    inbound::{ClusterContext, EdgeBinding, EdgeContext, cors::Cors},
+};
 use banyan_binding::{
     http::{Binding, RequestBody, Response, Service, refusal},
     identity::{Identity, Peer},
 };
 use banyan_model::{ResponsePrimitive, Scl, StatusCode};
-use http::Request;
+use http::{HeaderName, HeaderValue, Request, uri::Authority};
 use hyper::body::Incoming;
 use std::{
+    net::SocketAddr,
     sync::{Arc, OnceLock},
     time::Duration,
 };
@@ -25,13 +29,15 @@ pub(crate) struct WebService {
     binding: SetOnce<EdgeBinding>,
     /// Web pages whose scripts may send requests.
     cors: Cors,
+    /// The listener without TLS, if browsers may reach the service there.
+    listener: Option<SocketAddr>,
     onem2m: OnceLock<Arc<Cse>>,
 }
 
 impl WebService {
     /// Creates a service that answers scripts of web pages, too.
-    pub(super) fn for_pages(cors: Cors) -> WebService {
-        WebService { cors, ..WebService::default() }
+    pub(super) fn for_pages(cors: Cors, listener: Option<SocketAddr>) -> WebService {
+        WebService { cors, listener, ..WebService::default() }
     }
 
     /// Lets the requests of applications in. Returns the CSE that answers those of oneM2M, if the settings want one.
@@ -77,7 +83,7 @@ impl WebService {
         let page = self.cors.allowed(request.headers());
         // An edge that has just started finds the cluster in a moment.
         let mut response = match timeout(FOUND_WITHIN, self.binding.wait()).await {
-            Ok(binding) => match (welcome::answer(&request, binding.scl()), self.onem2m.get()) {
+            Ok(binding) => match (self.answer_early(binding, &request, peer), self.onem2m.get()) {
                 (Some(answer), _) => answer,
                 // Boxed, so that a request of ETSI M2M does not carry the size of this future.
                 (None, Some(cse)) if cse.is_meant(&request) => {
@@ -91,6 +97,39 @@ impl WebService {
             Cors::expose(origin, &mut response);
         }
         response
+    }
+
+    /// Returns the response to a request that does not reach the tree: one from a foreign web page, or one for the welcome
+    /// page.
+    fn answer_early(
+        &self,
+        binding: &EdgeBinding,
+        request: &Request<RequestBody>,
+        peer: &Peer,
+    ) -> Option<Response> {
+        let guard = &binding.handler().guard;
+        let authority =
+            request.uri().authority().map(Authority::as_str).or_else(|| host_header(request.headers()));
+        let is_onem2m = || self.onem2m.get().is_some_and(|cse| cse.is_meant(request));
+        // In ETSI M2M a foreign host addresses another SCL, unless `targetID` leads back to this one.
+        let is_for_other_scl = || {
+            let has_target_id = request.uri().query().is_some_and(|query| query.contains("targetID="));
+            !binding.scl().authorities.is_empty() && !has_target_id && !is_onem2m()
+        };
+        let mut rejection =
+            guard.check_host(self.listener, peer, authority).err().filter(|_| !is_for_other_scl());
+        // CORS already keeps a page from seeing the response to a read.
+        if rejection.is_none() && !request.method().is_safe() {
+            rejection = guard.check_origin(authority, request.headers()).err();
+        }
+        let Some(rejection) = rejection else { return welcome::answer(request, binding.scl()) };
+        let mut response = refusal(request, rejection);
+        if is_onem2m() {
+            response
+                .headers_mut()
+                .insert(HeaderName::from_static("x-m2m-rsc"), HeaderValue::from_static("4103"));
+        }
+        Some(response)
     }
 }
 

@@ -110,6 +110,20 @@ async fn who_asks_the_same_at_the_same_time_asks_once_and_a_gone_asker_is_follow
 }
 
 #[tokio::test]
+async fn a_revocation_evicts_only_its_own_keys() {
+    let (_, _, keys) = bench();
+    for (closure, cached) in [
+        (Closure::Key(KeyRef::Kmr { node: NODE, index: 2 }), 1),
+        (Closure::Key(KMR), 0),
+        (Closure::Node(NODE), 0),
+    ] {
+        assert!(is_found(&keys, b"known").await);
+        keys.evict(std::slice::from_ref(&closure));
+        assert_eq!(keys.cache.lock().keys.len(), cached, "{closure:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_key_that_is_closed_while_it_is_looked_up_opens_nothing() {
     let (group, sessions, keys) = bench();
     group.gate.forget_permits(1_000);

@@ -1,0 +1,75 @@
+//! The checks that every listener applies to its clients (docs/decisions/0083).
+//!
+//! An edge has one [`Guard`], so a client gets each limit once, whichever protocols it uses. In reading order: `rates`
+//! limits requests per second, `identity` has the current credentials, `reload` follows their file, `token_watches` notices
+//! when a token of the cluster ends, `pools` shares out streams, polls, listings and watches, and `pages` checks Host and
+//! Origin.
+
+#![allow(dead_code, reason = "some listeners do not call the guard yet")]
+
+mod identity;
+mod pages;
+mod pools;
+mod rates;
+mod reload;
+mod token_watches;
+
+pub(crate) use banyan_binding::identity::CredentialWatch;
+pub(crate) use pages::host_header;
+
+use crate::{
+    Config,
+    cluster::{Revocable, Tokens},
+    config::millis,
+    metrics::Metrics,
+};
+use banyan_binding::{RequestRates, http::PerSecond};
+use banyan_client::Client;
+use identity::CurrentCredentials;
+use pools::Pools;
+use std::sync::{Arc, OnceLock};
+use token_watches::TokenWatches;
+use tokio::sync::watch;
+
+/// The limits and credentials of an edge.
+pub(crate) struct Guard {
+    /// The settings with which the edge started.
+    config: Arc<Config>,
+    /// The same settings with the current contents of the `--credentials` file.
+    reloaded: watch::Sender<Arc<Config>>,
+    /// Set once the cluster is known, except in open mode.
+    identity: OnceLock<Arc<CurrentCredentials>>,
+    /// `None` if the edge does not accept the cluster's tokens.
+    tokens: Option<Arc<TokenWatches>>,
+    rates: RequestRates,
+    pools: Pools,
+    client: Client,
+    metrics: Arc<Metrics>,
+}
+
+impl Guard {
+    pub(crate) fn new(config: Arc<Config>, client: Client, metrics: Arc<Metrics>) -> Guard {
+        let tokens = (config.tokens && !config.open)
+            .then(|| TokenWatches::new(Tokens::new(client.clone(), millis(config.request_timeout_ms))));
+        let rates = RequestRates::new(PerSecond {
+            source: config.limits.source_requests_per_second,
+            identity: config.limits.identity_requests_per_second,
+            tenant: config.limits.tenant_requests_per_second,
+        });
+        Guard {
+            reloaded: watch::Sender::new(Arc::clone(&config)),
+            identity: OnceLock::new(),
+            tokens,
+            rates,
+            pools: Pools::new(&config),
+            config,
+            client,
+            metrics,
+        }
+    }
+
+    /// Returns the part that has to hear of revocations.
+    pub(crate) fn revocable(&self) -> Option<Arc<dyn Revocable>> {
+        Some(Arc::clone(self.tokens.as_ref()?) as _)
+    }
+}
