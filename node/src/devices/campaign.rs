@@ -10,6 +10,8 @@
 
 mod document;
 mod plan;
+mod roster;
+mod turn;
 
 use crate::{
     clock,
@@ -17,15 +19,18 @@ use crate::{
     subtree::{ShardHandle, Shards},
 };
 use banyan_model::{
-    Body, Entity, Method, Path, RequestId, RequestPrimitive, ResourceType, ResponsePrimitive, StatusCode,
-    Value, primitive::Listing, query::DEVICE_INFO, record::Resource,
+    Body, Entity, Method, Path, Representation, RequestId, RequestPrimitive, ResourceType, ResponsePrimitive,
+    StatusCode, Value, group, index::Term, placement::ShardId, primitive::Listing, record::Resource,
 };
 use document::{Campaign, Failure, State};
-use futures_util::{StreamExt, stream};
-use plan::{Progress, Run, TurnEnd};
-use std::time::{Duration, Instant};
+use futures_util::{StreamExt, future::ready, stream};
+use plan::{Run, TurnEnd};
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
+    time::{Duration, Instant},
+};
 use tokio::sync::watch;
-use xxhash_rust::xxh3::xxh3_64;
+use turn::{Turn, TurnState};
 
 /// The searchString of campaigns.
 pub(crate) const SEARCH_STRING: &str = "banyan:campaign";
@@ -33,218 +38,188 @@ pub(crate) const SEARCH_STRING: &str = "banyan:campaign";
 const PROGRESS: &str = "progress";
 /// Pause between two steps of a campaign.
 const STEP: Duration = Duration::from_secs(1);
-/// Campaigns of one shard.
-const CAMPAIGNS_MAX: usize = 100;
+/// Stored campaigns of one shard that each step examines in addition to the active ones.
+const SCAN_PAGE: usize = 100;
 /// Requests at once for one campaign.
 const AT_ONCE: usize = 32;
 const REQUEST_WITHIN: Duration = Duration::from_secs(10);
-/// Time for which a repeated request is recognised. After it the outcome is unknown.
-const REMEMBERED_MS: i64 = 10 * 60_000;
-/// Devices with consecutive numbers whose requests share a session of the reply table.
-const DEVICES_IN_SESSION: usize = 256;
-const MINUTE_MS: i64 = 60_000;
 
 /// Drives the campaigns of the shards that this node leads, until it stops.
 pub(crate) async fn run(shards: Shards, desk: Desk, mut stopping: watch::Receiver<bool>) {
+    let mut active: Vec<(ShardHandle, Path)> = Vec::new();
+    let mut cursors: HashMap<ShardId, Vec<u8>> = HashMap::new();
     loop {
-        let steps = shards.all().into_iter().flat_map(|shard| {
-            // Another node leads the shard, or it has none.
-            let campaigns = shard.found(SEARCH_STRING, CAMPAIGNS_MAX).unwrap_or_default();
-            campaigns.into_iter().map(move |path| (shard.clone(), path))
-        });
-        let steps: Vec<_> = steps.collect();
-        let all =
-            stream::iter(steps).for_each_concurrent(AT_ONCE, |(shard, path)| step(desk.clone(), shard, path));
-        tokio::select! {
-            () = async { all.await; tokio::time::sleep(STEP).await } => {}
-            _ = stopping.wait_for(|stopping| *stopping) => return,
+        let mut due: BTreeMap<Path, ShardHandle> =
+            active.into_iter().map(|(shard, path)| (path, shard)).collect();
+        for shard in shards.all() {
+            let cursor = cursors.remove(&shard.id());
+            // An error means that another node leads the shard.
+            let (page, next) = shard
+                .indexed(Term::SearchString(SEARCH_STRING), cursor.as_deref(), SCAN_PAGE)
+                .unwrap_or_default();
+            cursors.extend(next.map(|next| (shard.id(), next)));
+            due.extend(page.into_iter().map(|path| (path, shard.clone())));
         }
+        let steps = stream::iter(due).map(|(path, shard)| {
+            let desk = desk.clone();
+            async move { step(desk, &shard, &path).await.then_some((shard, path)) }
+        });
+        let round = async {
+            let active = steps.buffer_unordered(AT_ONCE).filter_map(ready).collect().await;
+            tokio::time::sleep(STEP).await;
+            active
+        };
+        active = tokio::select! {
+            active = round => active,
+            _ = stopping.wait_for(|stopping| *stopping) => return,
+        };
     }
 }
 
-/// Does what is due for one campaign.
-async fn step(desk: Desk, shard: ShardHandle, path: Path) {
-    let progress_at = path.child(PROGRESS);
-    let (Ok(Some(stored)), Ok(known)) = (shard.resource(&path), shard.resource(&progress_at)) else { return };
-    let campaign = Campaign::read(&stored.representation);
-    let before = known.as_ref().map(|known| document::progress(&known.representation)).unwrap_or_default();
-    if before.plan.end.is_some() && before.plan.running.is_empty() {
-        return;
+/// Does what is due for one campaign. Returns true if the campaign needs the next step, too.
+async fn step(desk: Desk, shard: &ShardHandle, path: &Path) -> bool {
+    let Ok(known) = shard.resource(&path.child(PROGRESS)) else { return false };
+    let before = known.as_ref().map(|known| document::progress(&known.representation));
+    if before.as_ref().is_some_and(|before| before.plan.end.is_some() && before.plan.running.is_empty()) {
+        return false;
     }
+    let Ok(Some(stored)) = shard.resource(path) else { return false };
     shard.group().wake().await;
-    let driver = Driver { desk, path, stored };
-    let mut after = before.clone();
-    let campaign = match campaign {
-        Ok(campaign) => campaign,
-        Err(why) => {
-            after.why = why;
-            return driver.write(&progress_at, known.is_some(), &before, &after).await;
-        }
-    };
-    let Some(devices) = driver.devices(&campaign).await else {
-        after.why = format!("{} is no group that the campaign's creator may read", campaign.group);
-        return driver.write(&progress_at, known.is_some(), &before, &after).await;
-    };
-    if known.is_none() {
-        after.plan = Progress { devices: devices.len(), ..Progress::default() };
+    let driver = Driver { desk, shard: shard.clone(), path: path.clone(), stored };
+    let mut after = before.clone().unwrap_or_default();
+    let advanced = driver.advance(&mut after).await;
+    let is_active = advanced.is_ok();
+    after.why = advanced.err().unwrap_or_else(|| after.remark());
+    // A device gets its command in the step after the one that stored its turn.
+    if before.as_ref() != Some(&after)
+        && let Err(why) = driver.store(PROGRESS, after.to_representation()).await
+    {
+        tracing::warn!(campaign = %path, why, "progress was not stored");
     }
-    driver.look(&campaign, &devices, &mut after).await;
-    let started = match campaign.state {
-        State::Running => after.plan.next(&campaign.order, clock::now().0),
-        State::Paused => 0,
-    };
-    after.why = String::new();
-    // First the note, then the command.
-    driver.write(&progress_at, known.is_some(), &before, &after).await;
-    if started > 0 {
-        tracing::info!(campaign = %driver.path, devices = started, "further devices get the command of a campaign");
-    }
+    is_active
 }
 
 struct Driver {
     desk: Desk,
+    shard: ShardHandle,
     path: Path,
     stored: Resource,
 }
 
 impl Driver {
-    /// Returns the members of the campaign's group.
-    async fn devices(&self, campaign: &Campaign) -> Option<Vec<String>> {
-        let answer = self.ask(Method::Retrieve, &campaign.group, RequestId::default(), Body::None).await;
-        match answer.body {
-            Body::Representation(group) if group.resource_type == ResourceType::Group => {
-                match group.get("members") {
-                    Some(Value::List(members)) => Some(members.clone()),
-                    _ => Some(Vec::new()),
-                }
+    /// Advances the progress by one step, or returns why the campaign cannot continue.
+    async fn advance(&self, progress: &mut document::Progress) -> Result<(), String> {
+        let campaign = Campaign::read(&self.stored.representation)?;
+        if !progress.has_roster {
+            let members = self.members(&campaign).await?;
+            for (name, page) in roster::pages(&members) {
+                self.store(&name, page).await.map_err(|why| format!("{name} was not stored: {why}"))?;
             }
-            _ => None,
+            // A campaign of an earlier release has begun without a roster.
+            progress.plan.devices = members.len().max(progress.plan.begun);
+            progress.has_roster = true;
+        }
+        let offline = self.take_turns(&campaign, progress).await?;
+        if campaign.state == State::Running {
+            let devices = progress.plan.next(&campaign.order, &offline, clock::now().0);
+            if devices > 0 {
+                tracing::info!(campaign = %self.path, devices, "further devices get the command of a campaign");
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the current members of the campaign's group.
+    async fn members(&self, campaign: &Campaign) -> Result<Vec<String>, String> {
+        match self.retrieve(&campaign.group).await {
+            Ok(group) if group.resource_type == ResourceType::Group => Ok(group::members(&group).to_vec()),
+            _ => Err(format!("{} is no group that the campaign's creator may read", campaign.group)),
         }
     }
 
-    /// Executes the command of devices that have not got it yet, and takes the results of the others.
-    async fn look(&self, campaign: &Campaign, devices: &[String], document: &mut document::Progress) {
-        let running = document.plan.running.clone();
+    /// Executes the command of devices that have not got it yet, and records the results of the others. Returns the
+    /// devices that are offline.
+    async fn take_turns(
+        &self,
+        campaign: &Campaign,
+        progress: &mut document::Progress,
+    ) -> Result<BTreeSet<usize>, String> {
+        let running = progress.plan.running.clone();
+        let roster = &roster::members(&self.shard, &self.path, running.iter().map(|run| run.device))
+            .map_err(|error| format!("the roster cannot be read: {error}"))?;
+        let mut in_group = HashSet::new();
+        if running.iter().any(|run| run.instance.is_empty()) {
+            in_group.extend(self.members(campaign).await?);
+        }
+        let in_group = &in_group;
         let is_closed =
-            document.plan.is_closed(&campaign.order, campaign.state == State::Paused, clock::now().0);
-        let looks = stream::iter(running).map(|run| async move {
-            let Some(device) = devices.get(run.device) else {
-                return (run, Look::Ended(Err("it is not in the group any more".to_owned())));
+            progress.plan.is_closed(&campaign.order, campaign.state == State::Paused, clock::now().0);
+        let turns = stream::iter(running).map(|run| async move {
+            let member = roster.get(&run.device).map_or("", String::as_str);
+            let turn = Turn { driver: self, campaign, member, run: &run };
+            let state = if member.is_empty() || (run.instance.is_empty() && !in_group.contains(member)) {
+                TurnState::Skipped("it is no longer in the group")
+            } else if run.instance.is_empty() {
+                turn.execute().await
+            } else {
+                turn.observe(is_closed).await
             };
-            let look = match run.instance.as_str() {
-                "" => self.execute(campaign, device, &run).await,
-                _ => self.result(campaign, device, &run, is_closed).await,
-            };
-            (run, look)
+            (run, state)
         });
-        let looks: Vec<(Run, Look)> = looks.buffer_unordered(AT_ONCE).collect().await;
-        for (run, look) in looks {
-            match look {
-                Look::Waits => {}
-                Look::Started(instance) => {
-                    let of_device = |known: &&mut Run| known.device == run.device;
-                    if let Some(run) = document.plan.running.iter_mut().find(of_device) {
+        let turns: Vec<(Run, TurnState)> = turns.buffer_unordered(AT_ONCE).collect().await;
+        let mut offline = BTreeSet::new();
+        for (Run { device, .. }, state) in turns {
+            let report = |why| Failure { device: roster.get(&device).cloned().unwrap_or_default(), why };
+            match state {
+                TurnState::Pending => {}
+                TurnState::Offline => offline.extend([device]),
+                TurnState::Started(instance) => {
+                    if let Some(run) = progress.plan.running.iter_mut().find(|run| run.device == device) {
                         run.instance = instance;
                     }
                 }
-                Look::TakenBack(end) => document.plan.ended(run.device, end, &campaign.order),
-                Look::Ended(Ok(())) => document.plan.ended(run.device, TurnEnd::Succeeded, &campaign.order),
-                Look::Ended(Err(why)) => {
-                    let device = devices.get(run.device).cloned().unwrap_or_default();
-                    document.add_failure(Failure { device, why });
-                    document.plan.ended(run.device, TurnEnd::Failed, &campaign.order);
+                TurnState::Ended(end) => progress.plan.ended(device, end, &campaign.order),
+                TurnState::Failed(why) => {
+                    progress.add_failure(report(why));
+                    progress.plan.ended(device, TurnEnd::Failed, &campaign.order);
+                }
+                TurnState::Skipped(why) => {
+                    progress.add_skip(report(why.to_owned()));
+                    progress.plan.ended(device, TurnEnd::Skipped, &campaign.order);
                 }
             }
         }
+        Ok(offline)
     }
 
-    async fn execute(&self, campaign: &Campaign, device: &str, run: &Run) -> Look {
-        if clock::now().0.saturating_sub(run.since) > REMEMBERED_MS {
-            return Look::Ended(Err("outcome unknown: the command may have been executed".to_owned()));
-        }
-        let created = self.stored.representation.datetime("creationTime").unwrap_or_default().0;
-        // Each turn of a device has a request of its own.
-        let key =
-            format!("campaign {} {created} {} {}", self.path, run.since, run.device / DEVICES_IN_SESSION);
-        let number = run.device % DEVICES_IN_SESSION + 1;
-        let id =
-            RequestId { session: xxh3_64(key.as_bytes()).max(1), sequence: number as u64, acked_below: 0 };
-        let target = format!("{}/execEnable", campaign.command_of(device));
-        let answer = self.ask(Method::Execute, &target, id, campaign.arguments()).await;
-        match (answer.status, answer.resource_uri) {
-            (StatusCode::Accepted, Some(instance)) => {
-                Look::Started(instance.rsplit('/').next().unwrap_or_default().to_owned())
-            }
-            (status, _) if is_transient(status) => Look::Waits,
-            (StatusCode::NotFound, _) if self.was_never_in_contact(device).await => {
-                Look::TakenBack(TurnEnd::Unreached)
-            }
-            (status, _) => Look::Ended(Err(format!("{status:?} {}", answer.info))),
-        }
-    }
-
-    /// Returns true for an scl whose device has not said yet what it is. Only then does it get its commands.
-    async fn was_never_in_contact(&self, device: &str) -> bool {
-        let status_of = async |target: &str| {
-            self.ask(Method::Retrieve, target, RequestId::default(), Body::None).await.status
-        };
-        status_of(device).await == StatusCode::Ok
-            && status_of(&format!("{device}/mgmtObjs/{DEVICE_INFO}")).await == StatusCode::NotFound
-    }
-
-    /// Looks at the execInstance of a device. `is_closed`: the command is taken back if the device has not fetched it yet.
-    async fn result(&self, campaign: &Campaign, device: &str, run: &Run, is_closed: bool) -> Look {
-        let target = format!("{}/execInstances/{}", campaign.command_of(device), run.instance);
-        let answer = self.ask(Method::Retrieve, &target, RequestId::default(), Body::None).await;
-        let instance = match (answer.status, answer.body) {
-            (StatusCode::Ok, Body::Representation(instance)) => instance,
-            (status, _) if is_transient(status) => return Look::Waits,
-            (status, _) => return Look::Ended(Err(format!("{status:?} {}", answer.info))),
-        };
-        let minutes = campaign.order.minutes;
-        let since = document::sent_at(&instance).unwrap_or(run.since);
-        let is_late = clock::now().0.saturating_sub(since) >= MINUTE_MS.saturating_mul(minutes as i64);
-        match (instance.text("execStatus") == Some("FINISHED"), document::is_sent(&instance)) {
-            (true, _) => Look::Ended(document::fault(&instance).map_or(Ok(()), Err)),
-            (false, true) if is_late => {
-                Look::Ended(Err(format!("it has the command, and reported no end for {minutes} minutes")))
-            }
-            (false, false) if is_late => self.take_back(&target, TurnEnd::Unreached).await,
-            (false, false) if is_closed => self.take_back(&target, TurnEnd::TakenBack).await,
-            (false, _) => Look::Waits,
-        }
-    }
-
-    /// Cancels a command that the device has not fetched. If it fetches it at that moment, it goes on.
-    async fn take_back(&self, instance: &str, end: TurnEnd) -> Look {
-        let target = format!("{instance}/execDisable");
-        let answer = self.ask(Method::Execute, &target, RequestId::default(), Body::None).await;
-        match answer.body {
-            Body::Representation(instance) if !document::is_sent(&instance) => Look::TakenBack(end),
-            _ => Look::Waits,
-        }
-    }
-
-    /// Writes the progress if it has changed.
-    async fn write(&self, at: &Path, exists: bool, before: &document::Progress, after: &document::Progress) {
-        if exists && before == after {
-            return;
-        }
-        let mut representation = after.to_representation();
-        let (method, target) = if exists {
-            (Method::Update, at.clone())
+    /// Creates or replaces a resource below the campaign, in the name of the SCL.
+    async fn store(&self, name: &str, mut representation: Representation) -> Result<(), String> {
+        let at = self.path.child(name);
+        let (method, target) = if self.shard.resource(&at).map_err(|error| error.to_string())?.is_some() {
+            (Method::Update, at)
         } else {
-            representation.set("id", Value::Text(PROGRESS.to_owned()));
+            representation.set("id", Value::Text(name.to_owned()));
             (Method::Create, self.path.clone())
         };
-        let Some(scl) = self.desk.scl() else { return };
+        let scl = self.desk.scl().ok_or("the node is starting")?;
         let request = RequestPrimitive {
             body: Body::Representation(representation),
             ..RequestPrimitive::new(method, target.clone(), Entity(scl.base.clone()))
         };
-        let answer = self.desk.call(&scl.address(&target), request, Instant::now() + REQUEST_WITHIN).await;
-        if !matches!(answer.status, StatusCode::Ok | StatusCode::Created) {
-            tracing::warn!(campaign = %self.path, status = ?answer.status, why = answer.info, "progress was not stored");
+        let response = self.desk.call(&scl.address(&target), request, Instant::now() + REQUEST_WITHIN).await;
+        match response.status {
+            StatusCode::Ok | StatusCode::Created => Ok(()),
+            status => Err(format!("{status:?} {}", response.info)),
+        }
+    }
+
+    /// Reads a resource in the name of the campaign's creator.
+    async fn retrieve(&self, uri: &str) -> Result<Representation, Box<ResponsePrimitive>> {
+        match self.ask(Method::Retrieve, uri, RequestId::default(), Body::None).await {
+            ResponsePrimitive { status: StatusCode::Ok, body: Body::Representation(resource), .. } => {
+                Ok(resource)
+            }
+            error => Err(Box::new(error)),
         }
     }
 
@@ -258,27 +233,4 @@ impl Driver {
         };
         self.desk.call_as(uri, id, request, Instant::now() + REQUEST_WITHIN).await
     }
-}
-
-/// The state of a device that runs.
-enum Look {
-    /// Ask again later.
-    Waits,
-    /// It has an execInstance with this name.
-    Started(String),
-    /// The device will not get the command in this turn.
-    TakenBack(TurnEnd),
-    /// It has ended, or failed for this reason.
-    Ended(Result<(), String>),
-}
-
-/// Returns true if a repetition may have another outcome.
-fn is_transient(status: StatusCode) -> bool {
-    matches!(
-        status,
-        StatusCode::ServiceUnavailable
-            | StatusCode::RequestTimeout
-            | StatusCode::GatewayTimeout
-            | StatusCode::BadGateway
-    )
 }

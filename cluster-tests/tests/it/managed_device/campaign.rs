@@ -2,6 +2,8 @@
 //!
 //! `BANYAN_BOXES` sets the number of devices (100).
 
+mod fleet;
+
 use std::time::{Duration, Instant};
 
 use cluster_tests::body::{self, element, elements};

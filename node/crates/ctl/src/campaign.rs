@@ -3,14 +3,19 @@
 use crate::{
     CtlError, NodeArguments,
     output::Output,
+    table::table,
     tree::{Tree, missing},
 };
 use banyan_model::{Body, Method, Path, Representation, ResourceType, Value, value::Element};
 use clap::{Args, Subcommand};
-use serde_json::{Value as Json, json};
+use futures_util::{StreamExt, TryStreamExt, future::ready, stream};
+use serde::Serialize;
+use serde_json::json;
 
 const NAMESPACE: &str = "urn:banyan:campaign";
 const SEARCH_STRING: &str = "banyan:campaign";
+/// Campaigns that `list` reads concurrently.
+const READS_MAX: usize = 32;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Command {
@@ -24,6 +29,10 @@ pub(crate) enum Command {
     Pause(CampaignName),
     /// Go on
     Resume(CampaignName),
+    /// List all campaigns
+    List(NodeArguments),
+    /// Delete a campaign that has ended or is paused
+    Delete(CampaignName),
 }
 
 #[derive(Args, Debug)]
@@ -46,7 +55,10 @@ pub(crate) struct Start {
     command: String,
     /// Arguments for the command, each as name=value
     arguments: Vec<String>,
-    /// Shares of the group in percent; each begins when the one before has ended
+    /// Firmware version that a device must report to count as a success; devices that already run it are left alone
+    #[arg(long, value_name = "VERSION")]
+    target_version: Option<String>,
+    /// Shares of the group in percent; each starts when the one before it has succeeded
     #[arg(long, value_delimiter = ',', default_value = "1,10,100", value_name = "PERCENT")]
     stages: Vec<u32>,
     /// Most devices that carry out the command at once
@@ -74,6 +86,10 @@ pub(crate) async fn run(command: Command, output: Output) -> Result<(), CtlError
         Command::Show(CampaignName { name, node }) => show(&Tree::open(&node).await?, &name, output).await,
         Command::Pause(named) => switch(named, "paused", output).await,
         Command::Resume(named) => switch(named, "running", output).await,
+        Command::List(node) => list(&Tree::open(&node).await?, output).await,
+        Command::Delete(CampaignName { name, node }) => {
+            delete(&Tree::open(&node).await?, &name, output).await
+        }
     }
 }
 
@@ -93,54 +109,120 @@ async fn begin(start: Start, output: Output) -> Result<(), CtlError> {
         ("minutes", start.minutes.to_string()),
     ];
     let window = start.window.map(|window| ("window", window));
-    let children = wishes.into_iter().chain(window).chain(arguments).map(element).collect();
+    let version = start.target_version.map(|version| ("version", version));
+    let children = wishes.into_iter().chain(window).chain(version).chain(arguments).map(element).collect();
     let mut campaign = Representation::new(ResourceType::MgmtObj);
     campaign.set("id", Value::Text(start.name.clone()));
     campaign.set("moID", Value::Text("campaign".to_owned()));
     campaign.set("searchStrings", Value::List(vec![SEARCH_STRING.to_owned()]));
     campaign.set("##other", Value::Any(Element { children, ..Element::default() }));
-    let collection = Path::scl_base().child("scls").child("mgmtObjs");
-    tree.ask(Method::Create, &collection, Body::Representation(campaign)).await?;
+    tree.ask(Method::Create, &collection(), Body::Representation(campaign)).await?;
     output.print(json!({ "campaign": start.name }), || {
         format!("started; banyan ctl campaign show {} says how far it is\n", start.name)
     })
 }
 
 async fn show(tree: &Tree, name: &str, output: Output) -> Result<(), CtlError> {
-    let campaign = tree.retrieve(&path(name)).await?.ok_or_else(|| missing(&path(name)))?;
-    let progress = tree.retrieve(&path(name).child("progress")).await?;
-    let progress_elements = progress.as_ref().map(Representation::elements).unwrap_or_default();
-    let text = |elements: &[Element], name: &str| {
-        elements
-            .iter()
-            .find(|element| element.name == name)
-            .map_or(String::new(), |element| element.text.clone())
-    };
-    let failures: Vec<&str> = progress_elements
-        .iter()
-        .filter(|element| element.name == "failure")
-        .map(|element| element.text.as_str())
-        .collect();
-    let running = text(progress_elements, "running").split_whitespace().count();
-    let state = match (text(progress_elements, "end").as_str(), text(campaign.elements(), "state").as_str()) {
-        ("", "paused") => "paused".to_owned(),
-        ("", _) => "running".to_owned(),
-        (end, _) => end.to_owned(),
-    };
-    let count = |name| text(progress_elements, name).parse::<u64>().unwrap_or_default();
-    let [devices, begun, succeeded, failed, unreached] =
-        ["devices", "begun", "succeeded", "failed", "unreached"].map(count);
-    let why = text(progress_elements, "why");
-    let json: Json = json!({ "state": state, "devices": devices, "begun": begun, "running": running, "succeeded": succeeded,
-        "failed": failed, "unreached": unreached, "why": why, "failures": failures });
-    output.print(json, || {
-        let why = if why.is_empty() { why } else { format!(": {why}") };
-        let failures: String = failures.iter().map(|failure| format!("  {failure}\n")).collect();
+    let summary = Summary::read(tree, name).await?.ok_or_else(|| missing(&path(name)))?;
+    output.print(json!(summary), || {
+        let Summary { state, devices, begun, running, succeeded, failed, unreached, why, .. } = &summary;
+        let why = if why.is_empty() { String::new() } else { format!(": {why}") };
+        let others = [(summary.skipped, "skipped"), (summary.up_to_date, "already up to date")];
+        let others: String =
+            others.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!("{count} {what}, ")).collect();
+        let failures = summary.failures.iter().map(|failure| format!("  {failure}\n"));
+        let lines: String = failures.chain(summary.skips.iter().map(|skip| format!("  skipped {skip}\n"))).collect();
         format!(
             "{state}{why}\n{begun} of {devices} devices: {succeeded} succeeded, {failed} failed, {unreached} not reached, \
-             {running} running\n{failures}"
+             {others}{running} running\n{lines}"
         )
     })
+}
+
+async fn list(tree: &Tree, output: Output) -> Result<(), CtlError> {
+    let collection = tree.retrieve(&collection()).await?;
+    let mut names: Vec<String> = match collection.as_ref().and_then(|all| all.get("mgmtObjCollection")) {
+        Some(Value::References(members)) => members.iter().map(|member| member.id.clone()).collect(),
+        _ => Vec::new(),
+    };
+    names.sort();
+    let summaries = stream::iter(&names).map(|name| Summary::read(tree, name)).buffered(READS_MAX);
+    let campaigns: Vec<Summary> =
+        summaries.try_filter_map(|summary| ready(Ok(summary))).try_collect().await?;
+    output.print(json!({ "campaigns": campaigns }), || {
+        let row = |of: &Summary| {
+            let counts = [of.devices, of.succeeded, of.failed, of.unreached].map(|count| count.to_string());
+            [of.campaign.clone(), of.state.clone()].into_iter().chain(counts).collect()
+        };
+        let header = ["CAMPAIGN", "STATE", "DEVICES", "SUCCEEDED", "FAILED", "UNREACHED"];
+        table(&header, campaigns.iter().map(row).collect())
+    })
+}
+
+async fn delete(tree: &Tree, name: &str, output: Output) -> Result<(), CtlError> {
+    let summary = Summary::read(tree, name).await?.ok_or_else(|| missing(&path(name)))?;
+    // Only the campaign withdraws the commands that it has queued.
+    if summary.state == "running" || summary.running > 0 {
+        return Err(CtlError::NotPlaced(format!(
+            "campaign {name} is still active: pause it, and wait until `banyan ctl campaign show {name}` reports 0 running"
+        )));
+    }
+    tree.ask(Method::Delete, &path(name), Body::None).await?;
+    output.print(json!({ "campaign": name, "state": "deleted" }), || "deleted\n".to_owned())
+}
+
+/// The state and progress of a campaign.
+#[derive(Serialize)]
+struct Summary {
+    campaign: String,
+    state: String,
+    devices: u64,
+    begun: u64,
+    running: usize,
+    succeeded: u64,
+    failed: u64,
+    unreached: u64,
+    skipped: u64,
+    up_to_date: u64,
+    why: String,
+    failures: Vec<String>,
+    skips: Vec<String>,
+}
+
+impl Summary {
+    /// Returns `None` if there is no campaign of this name.
+    async fn read(tree: &Tree, name: &str) -> Result<Option<Summary>, CtlError> {
+        let is_campaign = |object: &Representation| matches!(object.get("searchStrings"), Some(Value::List(all)) if all.iter().any(|one| one == SEARCH_STRING));
+        let Some(campaign) = tree.retrieve(&path(name)).await?.filter(is_campaign) else { return Ok(None) };
+        let progress = tree.retrieve(&path(name).child("progress")).await?;
+        let elements = progress.as_ref().map(Representation::elements).unwrap_or_default();
+        let text = |name| texts(elements, name).pop().unwrap_or_default();
+        let count = |name| text(name).parse().unwrap_or_default();
+        let state = match text("end") {
+            end if !end.is_empty() => end,
+            _ if texts(campaign.elements(), "state") == ["paused"] => "paused".to_owned(),
+            _ => "running".to_owned(),
+        };
+        Ok(Some(Summary {
+            campaign: name.to_owned(),
+            state,
+            devices: count("devices"),
+            begun: count("begun"),
+            running: text("running").split_whitespace().count(),
+            succeeded: count("succeeded"),
+            failed: count("failed"),
+            unreached: count("unreached"),
+            skipped: count("skipped"),
+            up_to_date: count("upToDate"),
+            why: text("why"),
+            failures: texts(elements, "failure"),
+            skips: texts(elements, "skip"),
+        }))
+    }
+}
+
+fn texts(elements: &[Element], name: &str) -> Vec<String> {
+    elements.iter().filter(|element| element.name == name).map(|element| element.text.clone()).collect()
 }
 
 async fn switch(campaign_name: CampaignName, state: &str, output: Output) -> Result<(), CtlError> {
@@ -157,8 +239,12 @@ async fn switch(campaign_name: CampaignName, state: &str, output: Output) -> Res
     output.print(json!({ "campaign": campaign_name.name, "state": state }), || format!("{state}\n"))
 }
 
+fn collection() -> Path {
+    Path::scl_base().child("scls").child("mgmtObjs")
+}
+
 fn path(name: &str) -> Path {
-    Path::scl_base().child("scls").child("mgmtObjs").child(name)
+    collection().child(name)
 }
 
 fn element((name, text): (&str, String)) -> Element {

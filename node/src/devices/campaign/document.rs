@@ -23,6 +23,8 @@ pub(super) struct Campaign {
     command: String,
     /// Arguments for the command.
     arguments: Vec<(String, String)>,
+    /// Firmware version that devices must report after the command.
+    pub(super) version: Option<String>,
     pub(super) order: Order,
     pub(super) state: State,
 }
@@ -41,10 +43,13 @@ pub(super) struct Progress {
     pub(super) plan: plan::Progress,
     /// Why it does not go on; empty if it does.
     pub(super) why: String,
+    /// True once the members of the group are stored below the campaign.
+    pub(super) has_roster: bool,
     failures: Vec<Failure>,
+    skips: Vec<Failure>,
 }
 
-/// A device that failed.
+/// A member that failed or was skipped.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Failure {
     pub(super) device: String,
@@ -82,6 +87,7 @@ impl Campaign {
             group: text("group").ok_or("group: missing")?.to_owned(),
             command: text("command").unwrap_or_default().to_owned(),
             arguments: arguments.collect::<Result<_, _>>()?,
+            version: text("version").map(str::to_owned),
             order: Order {
                 at_once: number("atOnce", 50, AT_ONCE_MAX)?,
                 stages: stages.collect::<Result<_, _>>()?,
@@ -100,6 +106,12 @@ impl Campaign {
             "" => member.to_owned(),
             command => format!("{member}/mgmtObjs/{command}"),
         }
+    }
+
+    /// Returns the address of the device that a member is or belongs to.
+    pub(super) fn device_of<'a>(&self, member: &'a str) -> &'a str {
+        let owner = member.rsplit_once("/mgmtObjs/").filter(|_| self.command.is_empty());
+        owner.map_or(member, |(device, _)| device)
     }
 
     /// Returns the body of an EXECUTE.
@@ -130,9 +142,32 @@ impl Progress {
         self.failures.truncate(FAILURES_MAX);
     }
 
+    pub(super) fn add_skip(&mut self, skip: Failure) {
+        self.skips.insert(0, skip);
+        self.skips.truncate(FAILURES_MAX);
+    }
+
+    /// Returns the `why` of a campaign that nothing holds up: at its end, the last member that it could not use.
+    pub(super) fn remark(&self) -> String {
+        match self.skips.first().filter(|_| self.plan.end.is_some()) {
+            Some(Failure { device, why }) => format!("{} skipped, last {device}: {why}", self.plan.skipped),
+            None => String::new(),
+        }
+    }
+
     pub(super) fn to_representation(&self) -> Representation {
-        let plan::Progress { devices, begun, succeeded, failed, unreached, running, retries, end } =
-            &self.plan;
+        let plan::Progress {
+            devices,
+            begun,
+            succeeded,
+            failed,
+            unreached,
+            skipped,
+            up_to_date,
+            running,
+            retries,
+            end,
+        } = &self.plan;
         let run =
             |Run { device, tries, since, instance }: &Run| format!("{device}:{tries}:{since}:{instance}");
         let running: Vec<String> = running.iter().map(run).collect();
@@ -143,34 +178,43 @@ impl Progress {
             Some(End::Finished) => "finished",
             Some(End::Stopped) => "stopped",
         };
-        let failures =
-            self.failures.iter().map(|Failure { device, why }| ("failure", format!("{device}: {why}")));
+        let line = |Failure { device, why }: &Failure| format!("{device}: {why}");
+        let failures = self.failures.iter().map(|failure| ("failure", line(failure)));
+        let skips = self.skips.iter().map(|skip| ("skip", line(skip)));
         let counts = [
             ("devices", devices),
             ("begun", begun),
             ("succeeded", succeeded),
             ("failed", failed),
             ("unreached", unreached),
+            ("skipped", skipped),
+            ("upToDate", up_to_date),
         ];
         let counts = counts.into_iter().map(|(name, count)| (name, count.to_string()));
         let texts = [
             ("end", end.to_owned()),
             ("why", self.why.clone()),
+            ("roster", if self.has_roster { "stored" } else { "" }.to_owned()),
             ("running", running.join(" ")),
             ("again", retries.join(" ")),
         ];
         let texts = texts.into_iter().filter(|(_, text)| !text.is_empty());
-        let element = |(name, text): (&str, String)| Element {
-            namespace: NAMESPACE.to_owned(),
-            name: name.to_owned(),
-            text,
-            ..Element::default()
-        };
-        let children = counts.chain(texts).chain(failures).map(element).collect();
-        let mut representation = Representation::new(ResourceType::Parameters);
-        representation.set(ELEMENTS, Value::Any(Element { children, ..Element::default() }));
-        representation
+        parameters(counts.chain(texts).chain(failures).chain(skips))
     }
+}
+
+/// Returns a resource of type parameters with these elements.
+pub(super) fn parameters<'a>(elements: impl Iterator<Item = (&'a str, String)>) -> Representation {
+    let element = |(name, text): (&str, String)| Element {
+        namespace: NAMESPACE.to_owned(),
+        name: name.to_owned(),
+        text,
+        ..Element::default()
+    };
+    let children = elements.map(element).collect();
+    let mut representation = Representation::new(ResourceType::Parameters);
+    representation.set(ELEMENTS, Value::Any(Element { children, ..Element::default() }));
+    representation
 }
 
 /// Reads the progress that [`Progress::to_representation`] wrote.
@@ -202,6 +246,8 @@ pub(super) fn progress(representation: &Representation) -> Progress {
             succeeded: count("succeeded"),
             failed: count("failed"),
             unreached: count("unreached"),
+            skipped: count("skipped"),
+            up_to_date: count("upToDate"),
             running: words("running").filter_map(run).collect(),
             retries: words("again").filter_map(retry).collect(),
             end: match text(elements, "end") {
@@ -211,7 +257,9 @@ pub(super) fn progress(representation: &Representation) -> Progress {
             },
         },
         why: text(elements, "why").unwrap_or_default().to_owned(),
+        has_roster: text(elements, "roster").is_some(),
         failures: elements.iter().filter(|element| element.name == "failure").filter_map(failure).collect(),
+        skips: elements.iter().filter(|element| element.name == "skip").filter_map(failure).collect(),
     }
 }
 
@@ -289,11 +337,15 @@ mod tests {
             succeeded: 2,
             failed: 1,
             unreached: 2,
+            skipped: 3,
+            up_to_date: 4,
             running: vec![run(3, "00ab"), run(4, "")],
             retries: vec![(2, 1)],
             end: Some(End::Stopped),
         };
-        let mut written = Progress { plan, why: "no group".to_owned(), ..Progress::default() };
+        let mut written =
+            Progress { plan, why: "no group".to_owned(), has_roster: true, ..Progress::default() };
+        written.add_skip(Failure { device: "a".to_owned(), why: "it was deleted".to_owned() });
         for device in 0..30 {
             written.add_failure(Failure { device: device.to_string(), why: "9010: gone".to_owned() });
         }

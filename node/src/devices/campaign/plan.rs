@@ -1,11 +1,13 @@
 //! The plan of a campaign, without clocks and requests: which devices get the command next, and when it is over.
 
+use std::collections::BTreeSet;
+
 /// The wishes of an operator.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Order {
     /// Most devices that carry out the command at once.
     pub(super) at_once: usize,
-    /// Shares of the group in percent, growing. The next stage begins when all devices of one have ended.
+    /// Shares of the group in percent, growing. A stage starts when the one before it has had successes.
     pub(super) stages: Vec<usize>,
     /// Share of failures in percent above which the campaign stops itself.
     pub(super) stop_above: usize,
@@ -28,6 +30,10 @@ pub(super) struct Progress {
     pub(super) failed: usize,
     /// Number of devices that did not fetch the command in time. They say nothing about it, so they cannot stop the campaign.
     pub(super) unreached: usize,
+    /// Number of members that were deleted, left the group or are not devices.
+    pub(super) skipped: usize,
+    /// Number of devices that already ran the target version.
+    pub(super) up_to_date: usize,
     /// Devices that carry out the command.
     pub(super) running: Vec<Run>,
     /// Devices that get another try, with the number of earlier ones.
@@ -38,7 +44,7 @@ pub(super) struct Progress {
 /// A device that carries out the command.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Run {
-    /// Its place in the group.
+    /// Its position in the roster.
     pub(super) device: usize,
     /// Number of earlier tries.
     pub(super) tries: u32,
@@ -57,6 +63,10 @@ pub(super) enum TurnEnd {
     Unreached,
     /// The command was taken back before the device fetched it: the device has another turn later.
     TakenBack,
+    /// The member was deleted, left the group or is not a device.
+    Skipped,
+    /// The device already runs the target version.
+    UpToDate,
 }
 
 /// The end of a campaign.
@@ -70,6 +80,8 @@ pub(super) enum End {
 
 /// Number of devices that must have ended before their failures can stop a campaign, unless a stage is smaller.
 const ENDED_MIN: usize = 10;
+/// Limit of commands that wait for offline devices, because each step reads all of them.
+const OFFLINE_MAX: usize = 1_000;
 
 impl Progress {
     /// Takes the result of a device.
@@ -78,6 +90,8 @@ impl Progress {
         let run = self.running.remove(at);
         match end {
             TurnEnd::Succeeded => self.succeeded += 1,
+            TurnEnd::Skipped => self.skipped += 1,
+            TurnEnd::UpToDate => self.up_to_date += 1,
             TurnEnd::TakenBack if self.end.is_none() => self.retries.push((device, run.tries)),
             _ if self.end.is_none() && run.tries + 1 < order.tries => {
                 self.retries.push((device, run.tries + 1));
@@ -92,48 +106,56 @@ impl Progress {
         is_paused || self.end.is_some() || !is_open(order.window, minute(now))
     }
 
-    /// Returns the number of devices that have ended.
-    fn ended_devices(&self) -> usize {
-        self.succeeded + self.failed + self.unreached
-    }
-
-    /// Returns the number of devices that get the command now, and adds them to those that run. `now`: milliseconds since
-    /// 1970.
-    pub(super) fn next(&mut self, order: &Order, now: i64) -> usize {
-        let ended = self.ended_devices();
+    /// Adds the devices that get the command now to those that run, and returns their number. `offline` has the devices
+    /// that have not fetched their command promptly; `now` is in milliseconds since 1970.
+    pub(super) fn next(&mut self, order: &Order, offline: &BTreeSet<usize>, now: i64) -> usize {
+        let mut active = self.running.iter().filter(|run| !offline.contains(&run.device)).count();
         let results = self.succeeded + self.failed;
-        let stage = self.stage(order, ended);
-        let is_stage_over = ended >= stage && self.running.is_empty() && self.retries.is_empty();
-        let is_proved = results >= ENDED_MIN || is_stage_over;
-        if self.end.is_none() && is_proved && self.failed * 100 > order.stop_above * results {
+        let stage = self.stage_end(order, self.exposed());
+        let is_settled = active == 0 && self.retries.is_empty();
+        let is_over = is_settled && self.running.is_empty() && self.begun >= self.devices;
+        // Offline devices do not hold a stage back once half of it has reported.
+        let is_stage_over = is_settled && self.exposed() >= stage && 2 * results >= stage;
+        let is_significant = results >= ENDED_MIN || is_stage_over || is_over;
+        let fails_too_often = is_significant && self.failed * 100 > order.stop_above * results;
+        let has_no_success = is_stage_over && self.succeeded == 0 && self.begun < self.devices;
+        if self.end.is_none() && (fails_too_often || has_no_success) {
             self.end = Some(End::Stopped);
-        } else if self.end.is_none() && is_stage_over && ended >= self.devices {
+        } else if self.end.is_none() && is_over {
             self.end = Some(End::Finished);
         }
         if self.end.is_some() || !is_open(order.window, minute(now)) {
             return 0;
         }
-        let stage = if is_stage_over { self.stage(order, ended + 1) } else { stage };
+        let stage = if is_stage_over { self.stage_end(order, stage + 1) } else { stage };
         let before = self.running.len();
-        while self.running.len() < order.at_once.max(1) {
+        let at_once = order.at_once.max(1);
+        while active < at_once && self.running.len() < at_once + OFFLINE_MAX {
             let (device, tries) = match self.retries.pop() {
                 Some(retry) => retry,
-                None if self.begun < stage => {
+                None if self.begun < self.devices && self.exposed() < stage => {
                     self.begun += 1;
                     (self.begun - 1, 0)
                 }
                 None => break,
             };
             self.running.push(Run { device, tries, since: now, instance: String::new() });
+            active += 1;
         }
         self.running.len() - before
     }
 
-    /// Returns the number of devices up to the end of the stage in which this many have ended.
-    fn stage(&self, order: &Order, ended: usize) -> usize {
+    /// Returns the number of devices that have executed the command or still may. Stages limit this number, so a device
+    /// that was skipped or not reached is replaced by the next one.
+    fn exposed(&self) -> usize {
+        self.succeeded + self.failed + self.running.len() + self.retries.len()
+    }
+
+    /// Returns the number of devices up to the end of the first stage that covers `exposed` devices.
+    fn stage_end(&self, order: &Order, exposed: usize) -> usize {
         let ends =
             order.stages.iter().map(|percent| (self.devices * percent).div_ceil(100).min(self.devices));
-        ends.filter(|end| *end >= ended && *end > 0).min().unwrap_or(self.devices)
+        ends.filter(|end| *end >= exposed && *end > 0).min().unwrap_or(self.devices)
     }
 }
 
@@ -164,7 +186,7 @@ mod tests {
         let mut progress = Progress { devices, ..Progress::default() };
         let mut steps = Vec::new();
         for _ in 0..10_000 {
-            let started = progress.next(order, 0);
+            let started = progress.next(order, &BTreeSet::new(), 0);
             if started == 0 && progress.running.is_empty() {
                 break;
             }
@@ -208,7 +230,7 @@ mod tests {
     fn devices_that_are_not_reached_stop_nothing() {
         let order = order();
         let mut progress = Progress { devices: 100, ..Progress::default() };
-        while progress.next(&order, 0) > 0 {
+        while progress.next(&order, &BTreeSet::new(), 0) > 0 {
             for run in progress.running.clone() {
                 let end = if run.device < 90 { TurnEnd::Unreached } else { TurnEnd::Succeeded };
                 progress.ended(run.device, end, &order);
@@ -218,14 +240,70 @@ mod tests {
         assert_eq!((succeeded, failed, unreached, end), (10, 0, 90, Some(End::Finished)));
     }
 
+    /// Ends the turn of each running device for which `end` returns an outcome.
+    fn end_turns(progress: &mut Progress, order: &Order, end: impl Fn(usize) -> Option<TurnEnd>) {
+        for run in progress.running.clone() {
+            end(run.device).into_iter().for_each(|end| progress.ended(run.device, end, order));
+        }
+    }
+
+    #[test]
+    fn devices_that_give_no_result_are_replaced_within_their_stage() {
+        for no_result in [TurnEnd::Unreached, TurnEnd::Skipped, TurnEnd::UpToDate] {
+            let order = Order { stages: vec![10, 100], ..order() };
+            let mut progress = Progress { devices: 20, ..Progress::default() };
+            assert_eq!(progress.next(&order, &BTreeSet::new(), 0), 2);
+            assert_eq!(progress.next(&order, &BTreeSet::from([0, 1]), 0), 0, "they may still fetch it");
+            end_turns(&mut progress, &order, |_| Some(no_result));
+            assert_eq!(progress.next(&order, &BTreeSet::new(), 0), 2, "{no_result:?}");
+            end_turns(&mut progress, &order, |_| Some(TurnEnd::Failed));
+            assert_eq!(progress.next(&order, &BTreeSet::new(), 0), 0);
+            assert_eq!((progress.end, progress.begun, progress.failed), (Some(End::Stopped), 4, 2));
+        }
+    }
+
+    #[test]
+    fn a_stage_without_a_success_stops_even_a_campaign_that_tolerates_all_failures() {
+        let (progress, _) = run(&Order { stop_above: 100, ..order() }, 1_000, |_, _| true);
+        assert_eq!((progress.end, progress.begun), (Some(End::Stopped), 10));
+    }
+
+    #[test]
+    fn offline_devices_occupy_no_slot_and_hold_no_stage_back() {
+        for stages in [vec![100], vec![25, 50, 100]] {
+            let order = Order { stages, at_once: 2, ..order() };
+            let offline: BTreeSet<usize> = (3..40).step_by(10).collect();
+            let mut progress = Progress { devices: 40, ..Progress::default() };
+            while progress.next(&order, &offline, 0) > 0 {
+                assert!(progress.running.iter().filter(|run| !offline.contains(&run.device)).count() <= 2);
+                end_turns(&mut progress, &order, |device| {
+                    (!offline.contains(&device)).then_some(TurnEnd::Succeeded)
+                });
+            }
+            assert_eq!((progress.succeeded, progress.running.len(), progress.end), (36, 4, None));
+            end_turns(&mut progress, &order, |_| Some(TurnEnd::Unreached));
+            progress.next(&order, &offline, 0);
+            assert_eq!((progress.unreached, progress.end), (4, Some(End::Finished)));
+        }
+    }
+
+    #[test]
+    fn the_number_of_commands_that_wait_for_offline_devices_is_limited() {
+        let order = Order { stages: vec![100], ..order() };
+        let offline: BTreeSet<usize> = (0..10_000).collect();
+        let mut progress = Progress { devices: 10_000, ..Progress::default() };
+        while progress.next(&order, &offline, 0) > 0 {}
+        assert_eq!(progress.running.len(), order.at_once + OFFLINE_MAX);
+    }
+
     #[test]
     fn a_command_that_was_taken_back_comes_again_unless_the_campaign_has_ended() {
         let order = order();
         let mut progress = Progress { devices: 100, ..Progress::default() };
-        assert_eq!(progress.next(&order, 0), 1);
+        assert_eq!(progress.next(&order, &BTreeSet::new(), 0), 1);
         assert!(!progress.is_closed(&order, false, 0) && progress.is_closed(&order, true, 0));
         progress.ended(0, TurnEnd::TakenBack, &order);
-        assert_eq!((progress.next(&order, 7), progress.running[0].since), (1, 7));
+        assert_eq!((progress.next(&order, &BTreeSet::new(), 7), progress.running[0].since), (1, 7));
         progress.end = Some(End::Stopped);
         assert!(progress.is_closed(&order, false, 0));
         progress.ended(0, TurnEnd::TakenBack, &order);
@@ -239,8 +317,8 @@ mod tests {
         {
             let order = Order { window: Some(window), ..order() };
             let mut progress = Progress { devices: 100, ..Progress::default() };
-            assert_eq!(progress.next(&order, closed * 60_000), 0, "{window:?}");
-            assert_eq!(progress.next(&order, open * 60_000), 1, "{window:?}");
+            assert_eq!(progress.next(&order, &BTreeSet::new(), closed * 60_000), 0, "{window:?}");
+            assert_eq!(progress.next(&order, &BTreeSet::new(), open * 60_000), 1, "{window:?}");
         }
     }
 }

@@ -13,6 +13,8 @@ export interface Progress {
   failed: number;
   /** Did not fetch the command in time. */
   unreached: number;
+  /** Were deleted, left the group, are not devices, or already ran the target version. */
+  skipped: number;
   /** Carry out the command, or wait to fetch it. */
   running: number;
   end: string;
@@ -32,6 +34,7 @@ export function progress(attributes: Attributes): Progress {
   const text = (name: string) => element(attributes, name);
   const count = (name: string) => Number(text(name));
   const [begun, succeeded, failed, unreached] = [count("begun"), count("succeeded"), count("failed"), count("unreached")];
+  const skipped = count("skipped") + count("upToDate");
   const waiting = text("again").split(" ").filter(Boolean).length;
   return {
     devices: count("devices"),
@@ -39,7 +42,8 @@ export function progress(attributes: Attributes): Progress {
     succeeded,
     failed,
     unreached,
-    running: begun - succeeded - failed - unreached - waiting,
+    skipped,
+    running: begun - succeeded - failed - unreached - skipped - waiting,
     end: text("end"),
     why: text("why"),
     failures: elements(attributes, "failure").map(failure),
@@ -55,10 +59,10 @@ function failure(text: string): Progress["failures"][number] {
   return { device, fault: isGone ? { words: "it has no such command, or the campaign's creator may not execute it", code: why } : { words: why, code: "" } };
 }
 
-/** How many devices have had their turn when the present stage ends, as node/src/campaign/plan.rs has it. */
-export function stageEnd({ devices, succeeded, failed, unreached }: Progress, stages: string): number {
+/** The number of devices that may have the command in the current stage, as in node/src/devices/campaign/plan.rs. */
+export function stageEnd({ devices, succeeded, failed, running }: Progress, stages: string): number {
   const ends = stages.split(/[ ,;]+/).map(share => Math.ceil((devices * Number.parseInt(share, 10)) / 100));
-  return Math.min(devices, ...ends.filter(end => end > 0 && end >= succeeded + failed + unreached));
+  return Math.min(devices, ...ends.filter(end => end > 0 && end >= succeeded + failed + running));
 }
 
 /** The element that pauses or resumes a campaign. */

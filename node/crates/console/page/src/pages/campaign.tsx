@@ -30,7 +30,7 @@ export function Campaign({ scl, session, route: { path } }: View) {
     );
   }
   const { attributes } = data.resource;
-  const { devices, succeeded, failed, unreached, running, end, failures } = data.progress;
+  const { devices, succeeded, failed, unreached, skipped, running, end, failures } = data.progress;
   const isPaused = element(attributes, "state") === "paused";
   const turn = () => {
     // An UPDATE without an element removes it, so all of them go back. The eTag guards what somebody else changes meanwhile.
@@ -58,7 +58,7 @@ export function Campaign({ scl, session, route: { path } }: View) {
       <Standing campaign={attributes} progress={data.progress} />
       <Bar of={data.progress} />
       <dl class="figures">
-        {Object.entries({ Devices: devices, Succeeded: succeeded, Failed: failed, "Not reached": unreached, Running: running }).map(([name, number]) => (
+        {Object.entries({ Devices: devices, Succeeded: succeeded, Failed: failed, "Not reached": unreached, ...(skipped ? { Skipped: skipped } : {}), Running: running }).map(([name, number]) => (
           <div key={name} class={name === "Failed" && number ? "bad" : undefined}>
             <dt>{name}</dt>
             <dd>{count(number)}</dd>
@@ -101,6 +101,7 @@ function Settings({ of: attributes, scl }: { of: Attributes; scl: View["scl"] })
     Group: <Path path={element(attributes, "group")} scl={scl} />,
     Command: element(attributes, "command") || "the members of the group",
     Arguments: elements(attributes, "argument").map(hidden).join(", ") || "those of the command",
+    ...(element(attributes, "version") ? { "Target version": element(attributes, "version") } : {}),
     Stages: `${(element(attributes, "stages") || "100").split(/[ ,;]+/).join(", ")} % of the group`,
     "At once": many(Number(element(attributes, "atOnce") || 50), "device"),
     "Stops above": `${element(attributes, "stopAbove") || 5} % failures`,
@@ -133,9 +134,9 @@ export function state(campaign: Attributes, { end, why }: Progress): string {
 
 /** Its end, or why it does not go on. */
 function Standing({ campaign, progress }: { campaign: Attributes; progress: Progress }) {
-  const { devices, begun, succeeded, failed, running, why } = progress;
+  const { devices, succeeded, failed, running, why } = progress;
   const [stage, window] = [stageEnd(progress, element(campaign, "stages")), element(campaign, "window")];
-  const waits = running > 0 && begun === stage && stage < devices;
+  const waits = running > 0 && succeeded + failed + running === stage && stage < devices;
   const now = state(campaign, progress);
   const [kind, text] = {
     finished: [failed ? "" : "good", `Finished: ${count(succeeded)} of ${many(devices, "device")} succeeded.`],

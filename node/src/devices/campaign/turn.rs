@@ -1,0 +1,184 @@
+//! The turn of one device in a campaign: its command is executed, observed and, if necessary, withdrawn.
+
+use super::{
+    Driver,
+    document::{self, Campaign},
+    plan::{Run, TurnEnd},
+};
+use crate::clock;
+use banyan_model::{
+    Body, Method, Representation, RequestId, ResourceType, ResponsePrimitive, StatusCode, query::DEVICE_INFO,
+};
+use xxhash_rust::xxh3::xxh3_64;
+
+const MINUTE_MS: i64 = 60_000;
+/// Time for which a repeated request is recognised. After it the outcome is unknown.
+const REMEMBERED_MS: i64 = 10 * MINUTE_MS;
+/// Devices with consecutive numbers whose requests share a session of the reply table.
+const DEVICES_IN_SESSION: usize = 256;
+/// Time in which a device that is online is woken and fetches its command.
+const FETCH_MS: i64 = 15_000;
+/// Time after its report of success in which a device must report the target version.
+const VERSION_MS: i64 = 5 * MINUTE_MS;
+
+/// A member of the roster that has its turn.
+pub(super) struct Turn<'a> {
+    pub(super) driver: &'a Driver,
+    pub(super) campaign: &'a Campaign,
+    pub(super) member: &'a str,
+    pub(super) run: &'a Run,
+}
+
+/// The state of a turn.
+pub(super) enum TurnState {
+    /// Nothing has changed, or the state cannot be read now.
+    Pending,
+    /// The device has not fetched its command promptly.
+    Offline,
+    /// The device has an execInstance with this name.
+    Started(String),
+    Ended(TurnEnd),
+    /// The command failed for this reason.
+    Failed(String),
+    /// The campaign cannot use the member for this reason.
+    Skipped(&'static str),
+}
+
+impl Turn<'_> {
+    /// Executes the command, unless the device already runs the target version.
+    pub(super) async fn execute(&self) -> TurnState {
+        let Turn { driver, campaign, member, run } = self;
+        if clock::now().0.saturating_sub(run.since) > REMEMBERED_MS {
+            return TurnState::Failed("outcome unknown: the command may have been executed".to_owned());
+        }
+        if let Some(version) = &campaign.version {
+            match self.device_info().await {
+                Ok(info) if runs_version(&info, version) => return TurnState::Ended(TurnEnd::UpToDate),
+                Err(response) if is_transient(response.status) => return TurnState::Pending,
+                _ => {}
+            }
+        }
+        let created = driver.stored.representation.datetime("creationTime").unwrap_or_default().0;
+        // Each turn of a device has a request of its own.
+        let key =
+            format!("campaign {} {created} {} {}", driver.path, run.since, run.device / DEVICES_IN_SESSION);
+        let number = run.device % DEVICES_IN_SESSION + 1;
+        let id =
+            RequestId { session: xxh3_64(key.as_bytes()).max(1), sequence: number as u64, acked_below: 0 };
+        let target = format!("{}/execEnable", campaign.command_of(member));
+        let response = driver.ask(Method::Execute, &target, id, campaign.arguments()).await;
+        match (response.status, &response.resource_uri) {
+            (StatusCode::Accepted, Some(instance)) => {
+                TurnState::Started(instance.rsplit('/').next().unwrap_or_default().to_owned())
+            }
+            _ => self.explain(&response).await,
+        }
+    }
+
+    /// Reads the execInstance. If `is_closed`, a command that the device has not fetched yet is withdrawn.
+    pub(super) async fn observe(&self, is_closed: bool) -> TurnState {
+        let target = format!("{}/execInstances/{}", self.campaign.command_of(self.member), self.run.instance);
+        let instance = match self.driver.retrieve(&target).await {
+            Ok(instance) => instance,
+            Err(response) => return self.explain(&response).await,
+        };
+        let minutes = self.campaign.order.minutes;
+        let elapsed = clock::now().0.saturating_sub(document::sent_at(&instance).unwrap_or(self.run.since));
+        let is_late = elapsed >= MINUTE_MS.saturating_mul(minutes as i64);
+        match (instance.text("execStatus") == Some("FINISHED"), document::is_sent(&instance)) {
+            (true, _) => match document::fault(&instance) {
+                Some(fault) => TurnState::Failed(fault),
+                None => self.verify(&instance, is_late).await,
+            },
+            (false, true) if is_late => {
+                TurnState::Failed(format!("it has the command, and reported no end for {minutes} minutes"))
+            }
+            (false, false) if is_late => self.withdraw(&target, TurnEnd::Unreached).await,
+            (false, false) if is_closed => self.withdraw(&target, TurnEnd::TakenBack).await,
+            (false, false) if elapsed >= FETCH_MS => TurnState::Offline,
+            (false, _) => TurnState::Pending,
+        }
+    }
+
+    /// Checks a reported success against the target version: a device that has rolled back reports success, too.
+    async fn verify(&self, instance: &Representation, is_late: bool) -> TurnState {
+        let Some(version) = &self.campaign.version else { return TurnState::Ended(TurnEnd::Succeeded) };
+        let finished = instance.datetime("lastModifiedTime").unwrap_or_default();
+        let is_late = is_late || clock::now().0.saturating_sub(finished.0) >= VERSION_MS;
+        match self.device_info().await {
+            Ok(info) if runs_version(&info, version) => TurnState::Ended(TurnEnd::Succeeded),
+            Ok(info) if is_late => {
+                let actual = VERSIONS.iter().find_map(|name| info.text(name)).unwrap_or_default();
+                TurnState::Failed(format!(
+                    "it reported success, but runs version {actual:?}, not {version:?}"
+                ))
+            }
+            Err(response) if is_late && !is_transient(response.status) => {
+                TurnState::Failed(format!("its version cannot be read: {}", describe(&response)))
+            }
+            _ => TurnState::Pending,
+        }
+    }
+
+    /// Tells a failure of the device from a member that is gone, is not a device, or has never been in contact.
+    async fn explain(&self, error: &ResponsePrimitive) -> TurnState {
+        if is_transient(error.status) {
+            return TurnState::Pending;
+        }
+        let failure = TurnState::Failed(describe(error));
+        if error.status != StatusCode::NotFound {
+            return failure;
+        }
+        match self.driver.retrieve(self.member).await.map(|member| member.resource_type) {
+            Ok(ResourceType::MgmtCmd) => failure,
+            // A device gets its commands with its deviceInfo.
+            Ok(ResourceType::Scl | ResourceType::AttachedDevice) => match self.device_info().await {
+                Err(response) if response.status == StatusCode::NotFound => {
+                    TurnState::Ended(TurnEnd::Unreached)
+                }
+                Err(response) if is_transient(response.status) => TurnState::Pending,
+                _ => failure,
+            },
+            Ok(_) => TurnState::Skipped("it is not a device"),
+            Err(response) if is_transient(response.status) => TurnState::Pending,
+            Err(_) => TurnState::Skipped("it was deleted, or the campaign's creator may not read it"),
+        }
+    }
+
+    /// Cancels a command that the device has not fetched. If the device fetches it at that moment, the turn continues.
+    async fn withdraw(&self, instance: &str, end: TurnEnd) -> TurnState {
+        let target = format!("{instance}/execDisable");
+        match self.driver.ask(Method::Execute, &target, RequestId::default(), Body::None).await.body {
+            Body::Representation(instance) if !document::is_sent(&instance) => TurnState::Ended(end),
+            _ => TurnState::Pending,
+        }
+    }
+
+    async fn device_info(&self) -> Result<Representation, Box<ResponsePrimitive>> {
+        self.driver
+            .retrieve(&format!("{}/mgmtObjs/{DEVICE_INFO}", self.campaign.device_of(self.member)))
+            .await
+    }
+}
+
+/// Attributes of deviceInfo in which the protocols report a version.
+const VERSIONS: [&str; 2] = ["firmwareVersion", "softwareVersion"];
+
+fn runs_version(device_info: &Representation, version: &str) -> bool {
+    VERSIONS.iter().any(|name| device_info.text(name).is_some_and(|actual| actual.trim() == version))
+}
+
+fn describe(error: &ResponsePrimitive) -> String {
+    format!("{:?} {}", error.status, error.info)
+}
+
+/// Returns true if a repetition may have another outcome.
+fn is_transient(status: StatusCode) -> bool {
+    matches!(
+        status,
+        StatusCode::ServiceUnavailable
+            | StatusCode::RequestTimeout
+            | StatusCode::GatewayTimeout
+            | StatusCode::BadGateway
+    )
+}
