@@ -4,7 +4,9 @@
 //! about it. A repeated request is answered from that state without a log entry. A new request becomes an entry, and is
 //! answered as accepted once that is committed. Its target is neither read nor authorised before it is carried out.
 
-use super::{Desk, Kind, RoutedRequest, busy, parameter_changes::may_change_device, response_of};
+use super::{
+    Desk, Kind, RoutedRequest, busy, fan_out::delayed, parameter_changes::may_change_device, response_of,
+};
 use crate::clock;
 use banyan_model::{
     Body, Operation, Refusal, RequestId, RequestPrimitive, ResponsePrimitive, StatusCode, Timestamp, Value,
@@ -56,6 +58,7 @@ impl Desk {
         name_child(&mut request);
         let now = clock::now();
         let (lifetime_ms, keep_until) = self.remembers(&request, &correlation, now);
+        delayed::fix_deadline(&mut request, now);
         let mut deferral = Deferral {
             place,
             digest,
@@ -117,6 +120,19 @@ impl Desk {
         request: RequestPrimitive,
         deadline: Instant,
     ) -> Result<ResponsePrimitive, ResponsePrimitive> {
+        if delayed::is_delayed_fan_out(&request) {
+            return self.continue_fan_out(id, request, deadline).await;
+        }
+        self.attempt(id, request, deadline).await
+    }
+
+    /// Sends a stored request once.
+    pub(super) async fn attempt(
+        &self,
+        id: RequestId,
+        request: RequestPrimitive,
+        deadline: Instant,
+    ) -> Result<ResponsePrimitive, ResponsePrimitive> {
         let repetition = request.clone();
         let answer = match self.call_here(&request, id, deadline).await {
             Some(answer) => answer,
@@ -153,7 +169,7 @@ fn state(request: Option<DeferredRequest>) -> ResponsePrimitive {
 
 /// Returns the delay for a change that a managed device has to make first. Until it is over, the request is tried again.
 pub(crate) fn tolerated(request: &RequestPrimitive) -> Option<Trpdt> {
-    request.trpdt.filter(|_| may_change_device(request))
+    delayed::last_attempt(request).or(request.trpdt.filter(|_| may_change_device(request)))
 }
 
 /// Names a new child of a root collection before the request is logged: the name must be the same in every repetition.

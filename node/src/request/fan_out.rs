@@ -11,6 +11,8 @@
 //! groupRequestIdentifier; limits apply to the fan-outs of a node, the members addressed at once (by one fan-out and by
 //! all), and the octets of a response.
 
+pub(super) mod delayed;
+
 use super::{
     Desk, OpenRequest, aggregation::Aggregation, call::Location, fan_out_registry::FanOutStart, response_of,
 };
@@ -35,11 +37,18 @@ struct FanOut<'a> {
     desk: &'a Desk,
     group: &'a Path,
     members: &'a [String],
-    suffix: String,
-    request: &'a RequestPrimitive,
+    part: MemberRequest<'a>,
     aggregation: Aggregation,
     id: RequestId,
     deadline: Instant,
+}
+
+/// The request that each member gets.
+struct MemberRequest<'a> {
+    request: &'a RequestPrimitive,
+    /// Path of the target below a member.
+    suffix: String,
+    /// Format of the members' responses.
     format: Format,
 }
 
@@ -115,22 +124,16 @@ impl Desk {
 
         let OpenRequest { ref request, id, ref shard, deadline, .. } = *open;
         let time_left = deadline.saturating_duration_since(Instant::now());
-        let format = match request.notify_media {
-            NotifyMedia::Xml => Format::Xml,
-            NotifyMedia::Json => Format::Json,
-        };
         let has_names = request.onem2m.as_ref().is_some_and(|onem2m| !onem2m.names.is_empty());
         let deletes = request.method == Method::Delete && suffix.is_empty() && !has_names;
         let fan_out = FanOut {
             desk: self,
             group,
             members: group::members(representation),
-            suffix: Path::from_segments(suffix.to_vec()).to_string(),
-            request,
+            part: MemberRequest::new(request, suffix),
             aggregation,
             id,
             deadline: deadline - (time_left / 10).min(MARGIN_MAX),
-            format,
         };
         let answers = fan_out.ask_all().await;
         self.settle(&fan_out.aggregation, &answers, shard, deadline).await;
@@ -178,8 +181,8 @@ impl FanOut<'_> {
     }
 
     async fn ask(&self, member: &str) -> ResponsePrimitive {
-        let uri = self.uri(member);
-        if self.request.onem2m.is_some() && self.desk.local(&uri).is_none() {
+        let uri = self.part.uri(member);
+        if self.part.request.onem2m.is_some() && self.desk.local(&uri).is_none() {
             return Refusal::new(StatusCode::NotImplemented, "oneM2M does not reach members at other SCLs")
                 .into();
         }
@@ -189,7 +192,7 @@ impl FanOut<'_> {
             let expands = self.desk.local(&uri).is_some_and(|path| group::leads_to_members(&path));
             let _room = if expands { None } else { self.desk.inner.fan_out_permits.acquire().await.ok() };
             let id = group::part_id(self.id, self.group, member);
-            let mut request = self.request.clone();
+            let mut request = self.part.request.clone();
             self.aggregation.for_member(&mut request, &self.desk.reach(&uri));
             self.desk.call_as(&uri, id, request, self.deadline).await
         };
@@ -205,10 +208,6 @@ impl FanOut<'_> {
         }
     }
 
-    fn uri(&self, member: &str) -> String {
-        format!("{}{}", member.trim_end_matches('/'), self.suffix)
-    }
-
     fn aggregate(&self, answers: Vec<ResponsePrimitive>) -> ResponsePrimitive {
         let mut room = self.desk.inner.config.fan_out_bytes_max;
         let statuses = self
@@ -216,7 +215,7 @@ impl FanOut<'_> {
             .iter()
             .zip(answers)
             .map(|(member, answer)| {
-                let status = self.status(member, answer, &mut room);
+                let status = self.part.status(member, answer, &mut room);
                 ("status", Value::Struct(status))
             })
             .collect();
@@ -224,6 +223,20 @@ impl FanOut<'_> {
             body: Body::Message(Struct { name: "MembersContentResponses", fields: statuses }),
             ..ResponsePrimitive::status(StatusCode::Ok)
         }
+    }
+}
+
+impl<'a> MemberRequest<'a> {
+    fn new(request: &'a RequestPrimitive, suffix: &[String]) -> Self {
+        let format = match request.notify_media {
+            NotifyMedia::Xml => Format::Xml,
+            NotifyMedia::Json => Format::Json,
+        };
+        MemberRequest { request, suffix: Path::from_segments(suffix.to_vec()).to_string(), format }
+    }
+
+    fn uri(&self, member: &str) -> String {
+        format!("{}{}", member.trim_end_matches('/'), self.suffix)
     }
 
     /// Returns one member's part of the response. If there is no space left, the content of a RETRIEVE is refused, and

@@ -5,6 +5,7 @@
 //! members receive the same ids again, and those of this cluster recognise them. A group that is reached again through
 //! another leader is expanded once more, at most once for each leader during one request.
 
+use super::fan_out::delayed::UnfinishedFanOuts;
 use banyan_model::{Path, Refusal, RequestId, StatusCode};
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -23,6 +24,7 @@ const ANSWERS_BYTES_MAX: usize = 32 << 20;
 pub(super) struct FanOutRegistry {
     max: usize,
     records: Mutex<FanOutRecords>,
+    pub(super) unfinished: UnfinishedFanOuts,
 }
 
 #[derive(Default)]
@@ -60,7 +62,7 @@ pub(super) struct FanOutWaiter(Answer);
 impl FanOutRegistry {
     /// Creates a memory for at most `max` identifiers and `max` responses.
     pub(super) fn new(max: usize) -> Arc<FanOutRegistry> {
-        Arc::new(FanOutRegistry { max, records: Mutex::default() })
+        Arc::new(FanOutRegistry { max, records: Mutex::default(), unfinished: UnfinishedFanOuts::default() })
     }
 
     /// Starts a fan-out with this id, or finds the existing one.
