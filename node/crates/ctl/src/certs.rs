@@ -37,6 +37,14 @@ pub enum CertsError {
     /// The operating system gives no random numbers, or the names of the files cannot be printed.
     #[error(transparent)]
     Random(#[from] CtlError),
+    #[doc(hidden)]
+    #[deprecated(since = "0.3.0", note = "reported as `Files`")]
+    #[error("{} exists", .0.display())]
+    Exists(PathBuf),
+    #[doc(hidden)]
+    #[deprecated(since = "0.3.0", note = "reported as `Files`")]
+    #[error("failed to write {}", file.display())]
+    Write { file: PathBuf, source: std::io::Error },
 }
 
 /// Writes the files and prints what each is for.

@@ -21,6 +21,7 @@ mod place;
 pub mod profile;
 mod progress;
 mod recover;
+mod renamed;
 mod saf;
 mod sealed;
 pub mod secrets;

@@ -7,6 +7,7 @@ mod request;
 mod command;
 mod session;
 
+pub use crate::renamed::*;
 pub use command::{Command, CommandEnd, CommandKind, SendRecord};
 pub use datagram::{connection_request, stun_answer};
 pub use message::{

@@ -21,3 +21,5 @@ pub mod lwm2m;
 
 pub mod location;
 pub mod mapping;
+
+mod renamed;

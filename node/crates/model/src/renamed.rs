@@ -83,7 +83,7 @@ pub(crate) mod placement {
     use std::collections::BTreeMap;
 
     #[doc(hidden)]
-    #[derive(Clone, Copy, Debug)]
+    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     pub struct Limits {
         pub factor: usize,
         pub moves_max: usize,

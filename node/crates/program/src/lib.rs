@@ -23,7 +23,8 @@ pub mod error_chain;
 pub mod exit_reason;
 pub mod setting_hint;
 mod setting_units;
-mod setting_variables;
+#[doc(hidden)]
+pub mod setting_variables;
 pub mod settings;
 pub mod settings_file;
 pub mod settings_sample;
@@ -33,4 +34,5 @@ pub mod backoff;
 pub mod clock;
 pub mod machine;
 
+mod renamed;
 mod version;

@@ -3,6 +3,8 @@
 //! A variable with a wrong value ends the program. One that names no setting does not: other tools have variables with such
 //! names, too.
 
+pub use crate::renamed::*;
+
 use crate::{setting_hint, setting_units, settings_file};
 use serde::de::DeserializeOwned;
 use std::{env, sync::Once};

@@ -21,6 +21,7 @@ use tokio::task::AbortHandle;
 use crate::hibernation::{Hibernation, WakeReason};
 use crate::machine::{Machine, Snapshot};
 use crate::proposal::{Answer, outcome};
+use crate::renamed::node_ids;
 use crate::serve::Server;
 use crate::shared::ReplicaContext;
 use crate::snapshot::{Content, Copy};
@@ -93,7 +94,11 @@ impl Group {
     ///
     /// # Errors
     /// [`ChangeError::Refused`] if this node is not among them, [`ChangeError::Stopped`].
-    pub fn found(&self, voters: BTreeSet<NodeId>) -> BoxFuture<'_, Result<(), ChangeError>> {
+    pub fn found(&self, voters: BTreeSet<impl Into<NodeId>>) -> BoxFuture<'_, Result<(), ChangeError>> {
+        self.initialize(node_ids(voters))
+    }
+
+    fn initialize(&self, voters: BTreeSet<NodeId>) -> BoxFuture<'_, Result<(), ChangeError>> {
         Box::pin(async move {
             match self.inner.raft.initialize(voters).await {
                 // The group has members already, which can only come from an earlier call.
@@ -120,7 +125,11 @@ impl Group {
     ///
     /// # Errors
     /// [`ChangeError`].
-    pub fn add_learner(&self, node: NodeId) -> BoxFuture<'_, Result<(), ChangeError>> {
+    pub fn add_learner(&self, node: impl Into<NodeId>) -> BoxFuture<'_, Result<(), ChangeError>> {
+        self.add_one_learner(node.into())
+    }
+
+    fn add_one_learner(&self, node: NodeId) -> BoxFuture<'_, Result<(), ChangeError>> {
         Box::pin(async move {
             self.wake().await;
             self.check_membership()?;
@@ -145,7 +154,14 @@ impl Group {
     ///
     /// # Errors
     /// [`ChangeError`].
-    pub fn change_voters(&self, voters: BTreeSet<NodeId>) -> BoxFuture<'_, Result<(), ChangeError>> {
+    pub fn change_voters(
+        &self,
+        voters: BTreeSet<impl Into<NodeId>>,
+    ) -> BoxFuture<'_, Result<(), ChangeError>> {
+        self.replace_voters(node_ids(voters))
+    }
+
+    fn replace_voters(&self, voters: BTreeSet<NodeId>) -> BoxFuture<'_, Result<(), ChangeError>> {
         Box::pin(async move {
             self.wake().await;
             self.check_membership()?;
@@ -158,7 +174,14 @@ impl Group {
     ///
     /// # Errors
     /// [`ChangeError`].
-    pub fn remove_learners(&self, learners: BTreeSet<NodeId>) -> BoxFuture<'_, Result<(), ChangeError>> {
+    pub fn remove_learners(
+        &self,
+        learners: BTreeSet<impl Into<NodeId>>,
+    ) -> BoxFuture<'_, Result<(), ChangeError>> {
+        self.remove_from_learners(node_ids(learners))
+    }
+
+    fn remove_from_learners(&self, learners: BTreeSet<NodeId>) -> BoxFuture<'_, Result<(), ChangeError>> {
         Box::pin(async move {
             self.wake().await;
             self.check_membership()?;

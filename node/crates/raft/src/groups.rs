@@ -69,7 +69,8 @@ impl Groups {
     /// the data.
     ///
     /// Must be called within a tokio runtime. The settings are checked by [`Config::validate`] when a group starts.
-    pub fn new(node: NodeId, store: Store, links: Arc<Links>, config: Config) -> Arc<Groups> {
+    pub fn new(node: impl Into<NodeId>, store: Store, links: Arc<Links>, config: Config) -> Arc<Groups> {
+        let node = node.into();
         let groups = Arc::new_cyclic(|me: &Weak<Groups>| Groups {
             node,
             store,
@@ -95,7 +96,8 @@ impl Groups {
 
     /// Declares that the next started replica of `group` was created anew, now or earlier: it does not vote before its
     /// log reaches `index`.
-    pub fn votes_from(&self, group: GroupId, index: u64) {
+    pub fn votes_from(&self, group: impl Into<GroupId>, index: u64) {
+        let group = group.into();
         self.votes_from.lock().insert(group, index);
     }
 
@@ -109,6 +111,14 @@ impl Groups {
     /// # Errors
     /// [`StartError`].
     pub fn start(
+        &self,
+        group: impl Into<GroupId>,
+        replica: Arc<dyn Replica>,
+    ) -> BoxFuture<'_, Result<Group, StartError>> {
+        self.start_group(group.into(), replica)
+    }
+
+    fn start_group(
         &self,
         group: GroupId,
         replica: Arc<dyn Replica>,
@@ -192,7 +202,8 @@ impl Groups {
     }
 
     /// Returns the running replica of `group`.
-    pub fn get(&self, group: GroupId) -> Option<Group> {
+    pub fn get(&self, group: impl Into<GroupId>) -> Option<Group> {
+        let group = group.into();
         match self.groups.read().get(&group) {
             Some(ReplicaSlot::Running(group)) => Some(group.clone()),
             Some(ReplicaSlot::Starting) | None => None,
@@ -214,7 +225,11 @@ impl Groups {
     }
 
     /// Stops the replica of `group` on this node and keeps its data. Does nothing if it is not running.
-    pub fn stop(&self, group: GroupId) -> BoxFuture<'_, ()> {
+    pub fn stop(&self, group: impl Into<GroupId>) -> BoxFuture<'_, ()> {
+        self.stop_group(group.into())
+    }
+
+    fn stop_group(&self, group: GroupId) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let Some(running) = self.get(group) else { return };
             running.shut_down().await;
@@ -247,7 +262,8 @@ impl Groups {
     }
 
     /// Returns true if there is a link to `peer`.
-    pub fn is_up(&self, peer: NodeId) -> bool {
+    pub fn is_up(&self, peer: impl Into<NodeId>) -> bool {
+        let peer = peer.into();
         self.links.is_up(peer)
     }
 
@@ -259,7 +275,16 @@ impl Groups {
     /// Transfers the leadership of `group` to `to`, and waits until it is gone. The group accepts no proposals
     /// meanwhile, so call this only if `to` is hardly behind. Returns false if `to` was not up or did not catch up in
     /// time; this node then continues to lead.
-    pub fn hand_over(&self, group: GroupId, to: NodeId, within: Duration) -> BoxFuture<'_, bool> {
+    pub fn hand_over(
+        &self,
+        group: impl Into<GroupId>,
+        to: impl Into<NodeId>,
+        within: Duration,
+    ) -> BoxFuture<'_, bool> {
+        self.transfer_leadership(group.into(), to.into(), within)
+    }
+
+    fn transfer_leadership(&self, group: GroupId, to: NodeId, within: Duration) -> BoxFuture<'_, bool> {
         Box::pin(async move {
             let Some(group) = self.get(group) else { return false };
             let may_lead = |voter| voter == to && self.links.is_up(voter);
@@ -287,7 +312,15 @@ impl Groups {
     ///
     /// # Errors
     /// [`Fatal`].
-    pub fn forget(&self, group: GroupId, mut ranges: Vec<KeyRange>) -> BoxFuture<'_, Result<(), Fatal>> {
+    pub fn forget(
+        &self,
+        group: impl Into<GroupId>,
+        ranges: Vec<KeyRange>,
+    ) -> BoxFuture<'_, Result<(), Fatal>> {
+        self.forget_group(group.into(), ranges)
+    }
+
+    fn forget_group(&self, group: GroupId, mut ranges: Vec<KeyRange>) -> BoxFuture<'_, Result<(), Fatal>> {
         Box::pin(async move {
             self.stop(group).await;
             ranges.push(meta_range(group));

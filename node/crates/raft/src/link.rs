@@ -63,7 +63,8 @@ impl Links {
     }
 
     /// Registers a connection to `peer`. A newer link to the same peer replaces the older one, whose `outgoing` ends.
-    pub fn attach(self: &Arc<Self>, peer: NodeId) -> Link {
+    pub fn attach(self: &Arc<Self>, peer: impl Into<NodeId>) -> Link {
+        let peer = peer.into();
         let connection = Arc::new(Connection {
             id: self.next.fetch_add(1, Ordering::Relaxed),
             peer,
@@ -88,7 +89,8 @@ impl Links {
     }
 
     /// Returns true if a link to `peer` is attached.
-    pub fn is_up(&self, peer: NodeId) -> bool {
+    pub fn is_up(&self, peer: impl Into<NodeId>) -> bool {
+        let peer = peer.into();
         self.connections.read().contains_key(&peer)
     }
 

@@ -23,6 +23,7 @@ use tokio::sync::mpsc;
 
 use crate::log::Log;
 use crate::machine::{AppliedState, meta_range};
+use crate::renamed::node_ids;
 use crate::types::{LogId, Membership, StoredMembership};
 use crate::{Groups, StartError, task};
 
@@ -35,6 +36,16 @@ impl Groups {
     /// # Errors
     /// [`StartError`]; unless storage has failed, the replica is unchanged.
     pub fn load(
+        &self,
+        group: impl Into<GroupId>,
+        ranges: Vec<KeyRange>,
+        file: PathBuf,
+        voters: BTreeSet<impl Into<NodeId>>,
+    ) -> BoxFuture<'_, Result<(), StartError>> {
+        self.load_group(group.into(), ranges, file, node_ids(voters))
+    }
+
+    fn load_group(
         &self,
         group: GroupId,
         ranges: Vec<KeyRange>,
@@ -68,7 +79,8 @@ impl Groups {
     ///
     /// # Errors
     /// [`StartError`].
-    pub fn has_state(&self, group: GroupId) -> Result<bool, StartError> {
+    pub fn has_state(&self, group: impl Into<GroupId>) -> Result<bool, StartError> {
+        let group = group.into();
         let applied = AppliedState::read(group, &self.store().state(group).view());
         let applied = applied.map_err(|error| StartError::Storage { group, reason: chain(&error) })?;
         Ok(applied.last.is_some())
@@ -80,7 +92,11 @@ impl Groups {
     ///
     /// # Errors
     /// [`StartError`].
-    pub fn adopt(&self, group: GroupId) -> BoxFuture<'_, Result<bool, StartError>> {
+    pub fn adopt(&self, group: impl Into<GroupId>) -> BoxFuture<'_, Result<bool, StartError>> {
+        self.adopt_group(group.into())
+    }
+
+    fn adopt_group(&self, group: GroupId) -> BoxFuture<'_, Result<bool, StartError>> {
         Box::pin(async move {
             let storage = |reason: String| StartError::Storage { group, reason };
             if self.get(group).is_some() {
@@ -116,12 +132,12 @@ impl Groups {
 /// # Errors
 /// This replica cannot read its own state and must stop.
 pub fn first_state(
-    (of, state): (GroupId, &ReadView<'_>),
-    group: GroupId,
-    voters: BTreeSet<NodeId>,
+    (of, state): (impl Into<GroupId>, &ReadView<'_>),
+    group: impl Into<GroupId>,
+    voters: BTreeSet<impl Into<NodeId>>,
     batch: &mut Batch,
 ) -> io::Result<()> {
-    founded(voters, AppliedState::read(of, state)?.features).write(group, batch);
+    founded(node_ids(voters), AppliedState::read(of.into(), state)?.features).write(group.into(), batch);
     Ok(())
 }
 

@@ -1,4 +1,4 @@
-//! Names of release 0.1.0, each with its present one.
+//! Names and signatures of earlier releases, each with its present one.
 
 use std::collections::BTreeSet;
 
@@ -19,15 +19,21 @@ pub type Outgoing = crate::FrameStream;
 #[deprecated(since = "0.2.0", note = "renamed to `SurvivorState`")]
 pub type Standing = crate::SurvivorState;
 
+/// Converts the ids of nodes, which releases before 0.3.0 passed as `u64`. A public method that accepts both types calls a
+/// private one that is not generic, so that its future is compiled once (decision 48).
+pub(crate) fn node_ids(ids: impl IntoIterator<Item = impl Into<NodeId>>) -> BTreeSet<NodeId> {
+    ids.into_iter().map(Into::into).collect()
+}
+
 impl Group {
     /// # Errors
     /// [`SurvivorError`].
     #[doc(hidden)]
     #[deprecated(since = "0.2.0", note = "renamed to `become_sole_member`")]
-    pub async fn go_on_alone(
+    pub async fn go_on_alone<Id: Copy + Into<NodeId>>(
         &self,
-        gone: &BTreeSet<NodeId>,
-        survivors: &BTreeSet<NodeId>,
+        gone: &BTreeSet<Id>,
+        survivors: &BTreeSet<Id>,
     ) -> Result<u64, SurvivorError> {
         self.become_sole_member(gone, survivors).await
     }

@@ -26,6 +26,7 @@ use openraft::vote::RaftLeaderId;
 use tokio::time::timeout;
 
 use crate::Group;
+use crate::renamed::node_ids;
 use crate::types::{Entry, LeaderId, LogId, Membership, Payload, Types, Vote};
 use crate::wire;
 
@@ -77,8 +78,9 @@ impl From<Fatal<Types>> for SurvivorError {
 
 impl SurvivorState {
     /// Returns true if enough voters remain without `gone` to elect a leader.
-    pub fn has_majority_without(&self, gone: &BTreeSet<NodeId>) -> bool {
-        self.voters.iter().all(|voters| voters.difference(gone).count() * 2 > voters.len())
+    pub fn has_majority_without(&self, gone: &BTreeSet<impl Copy + Into<NodeId>>) -> bool {
+        let gone = node_ids(gone.iter().copied());
+        self.voters.iter().all(|voters| voters.difference(&gone).count() * 2 > voters.len())
     }
 }
 
@@ -109,12 +111,21 @@ impl Group {
     ///
     /// # Errors
     /// [`SurvivorError`].
-    pub fn become_sole_member<'a>(
+    pub fn become_sole_member<'a, Id: Copy + Into<NodeId>>(
         &'a self,
-        gone: &'a BTreeSet<NodeId>,
-        survivors: &'a BTreeSet<NodeId>,
+        gone: &'a BTreeSet<Id>,
+        survivors: &'a BTreeSet<Id>,
+    ) -> BoxFuture<'a, Result<u64, SurvivorError>> {
+        self.take_over(node_ids(gone.iter().copied()), node_ids(survivors.iter().copied()))
+    }
+
+    fn take_over<'a>(
+        &'a self,
+        gone: BTreeSet<NodeId>,
+        survivors: BTreeSet<NodeId>,
     ) -> BoxFuture<'a, Result<u64, SurvivorError>> {
         Box::pin(async move {
+            let (gone, survivors) = (&gone, &survivors);
             let standing = self.standing().await?;
             if standing.has_majority_without(gone) {
                 return Err(SurvivorError::HasMajority);

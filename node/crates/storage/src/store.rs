@@ -241,14 +241,16 @@ impl Store {
     }
 
     /// Returns the log of `group`; empty if there is none yet. `u64::MAX` is reserved for the node itself.
-    pub fn log(&self, group: GroupId) -> GroupLog {
+    pub fn log(&self, group: impl Into<GroupId>) -> GroupLog {
+        let group = group.into();
         let mut logs = self.shared.logs.lock();
         let index = logs.entry(group).or_insert_with(|| Arc::new(GroupIndex::empty(group)));
         GroupLog::new(self.shared.clone(), index.clone())
     }
 
     /// Returns the state written by `group`.
-    pub fn state(&self, group: GroupId) -> GroupState {
+    pub fn state(&self, group: impl Into<GroupId>) -> GroupState {
+        let group = group.into();
         let mut overlays = self.shared.overlays.lock();
         let overlay = overlays.entry(group).or_insert_with(|| Arc::new(Overlay::new(group)));
         GroupState::new(self.shared.clone(), overlay.clone())
