@@ -65,7 +65,7 @@ const FOREIGN: &[(&str, &[&str])] = &[
     ("opentelemetry-otlp", &["node/crates/trace"]),
     ("opentelemetry_sdk", &["node/crates/trace"]),
     ("prometheus-client", &["node/crates/metrics"]),
-    ("nix", &["node/crates/metrics"]),
+    ("nix", &["node/crates/metrics", "node/crates/binding"]),
     ("quick-xml", &["node/crates/codec", "node/crates/management"]),
     ("openssl", &["node/crates/binding"]),
     ("object_store", &["node/crates/backup"]),
