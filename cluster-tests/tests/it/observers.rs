@@ -1,17 +1,18 @@
-//! Observers get every instance, in order, while leaders are killed and shards are split: one observer of a container, and one
-//! of everything. A third one goes on where the second was.
+//! Observers get every instance, in order, while leaders are killed and shards are split or merged: one observer of a
+//! container, and one of everything. A third one goes on where the second was.
 
 use std::collections::HashMap;
 use std::time::Duration;
 
-use banyan_client::Client;
 use banyan_client::observe::{Observation, Observer, Position};
+use banyan_client::{Client, RequestError};
 use banyan_model::{Body, Entity, Method, Path, RequestPrimitive, StatusCode};
-use cluster_tests::cluster::Config;
+use cluster_tests::body;
+use cluster_tests::cluster::{Cluster, Config};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::support::{alone, application, cluster};
+use crate::support::{alone, application, beside, cluster, expect};
 
 const WRITERS: usize = 6;
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -54,8 +55,7 @@ async fn read(observer: &mut Observer, seen: &mut Seen, counts: &HashMap<Path, u
 fn observers_get_everything_while_leaders_are_killed_and_shards_are_split() {
     alone(Duration::from_secs(240), || async {
         let mut cluster = cluster(Config { shards: 1, ..Config::default() }).await;
-        let client = banyan_client::Config { nodes: cluster.node_rpcs(), ..banyan_client::Config::default() };
-        let client = Client::new(client).expect("a sound configuration");
+        let client = client_of(&cluster);
         let mut containers = Vec::new();
         for number in 0..WRITERS {
             let (device, collection) = application(&cluster, &format!("observed{number}")).await;
@@ -124,5 +124,99 @@ fn observers_get_everything_while_leaders_are_killed_and_shards_are_split() {
         let again = seen.values().map(Vec::len).sum::<usize>() - 1;
         eprintln!("{again} instances seen again");
         assert!(again <= 2 * WRITERS, "only the last ones: {seen:?}");
+    });
+}
+
+fn client_of(cluster: &Cluster) -> Client {
+    let config = banyan_client::Config { nodes: cluster.node_rpcs(), ..banyan_client::Config::default() };
+    Client::new(config).expect("a sound configuration")
+}
+
+fn everything(since: Option<Position>) -> Observation {
+    Observation { scope: Path::scl_base(), entity: Entity("/m2m".to_owned()), since }
+}
+
+#[test]
+fn an_observer_of_all_shards_gets_each_instance_once_across_merges_and_splits() {
+    alone(Duration::from_secs(240), || async {
+        let cluster = cluster(Config::default()).await;
+        let client = client_of(&cluster);
+        let mut containers = Vec::new();
+        for number in 0..16 {
+            let (device, collection) = application(&cluster, &format!("merged{number}")).await;
+            let path = collection.strip_prefix("/m2m").and_then(Path::parse).and_then(|path| path.parent());
+            containers.push((path.expect("a container"), Entity(device.from().to_owned())));
+        }
+        let mut live = client.observe(everything(None), Instant::now() + PATIENCE).await.expect("leaders");
+        let beginning = live.position().clone();
+
+        let (end, ended) = watch::channel(false);
+        let start = |(path, issuer): &(Path, Entity)| {
+            tokio::spawn(write(client.clone(), path.clone(), issuer.clone(), ended.clone()))
+        };
+        let writers: Vec<_> = containers.iter().map(start).collect();
+        let mut seen = Seen::new();
+        let reshape = async {
+            for (change, shard) in [("merge", "2"), ("split", "1"), ("merge", "4")] {
+                cluster.ctl(&["shard", change, shard, "--wait-s", "60"], 0).await.expect("the map changes");
+                sleep(Duration::from_millis(300)).await;
+            }
+        };
+        let follow = async {
+            loop {
+                let arrival = live.next().await.expect("the observer goes on");
+                let text = std::str::from_utf8(&arrival.instance.content.bytes).expect("a number");
+                seen.entry(arrival.container).or_default().push(text.parse().expect("a number"));
+            }
+        };
+        tokio::select! {
+            () = reshape => {}
+            () = follow => {}
+        }
+        end.send(true).expect("the writers listen");
+        let mut counts = HashMap::new();
+        for ((path, _), writer) in containers.iter().zip(writers) {
+            counts.insert(path.clone(), writer.await.expect("no writer panics"));
+        }
+        read(&mut live, &mut seen, &counts).await;
+
+        // A position from before the changes applies to the new shards.
+        let deadline = Instant::now() + PATIENCE;
+        let mut resumed = client.observe(everything(Some(beginning)), deadline).await.expect("leaders");
+        let mut replayed = Seen::new();
+        read(&mut resumed, &mut replayed, &counts).await;
+        for (container, numbers) in seen.iter().chain(&replayed) {
+            let expected: Vec<u64> = (0..counts[container]).collect();
+            assert_eq!(*numbers, expected, "{container}: each once, in order");
+        }
+    });
+}
+
+#[test]
+fn the_position_of_a_new_observer_covers_every_shard_while_retained_instances_wait() {
+    beside(Duration::from_secs(120), || async {
+        let cluster = cluster(Config { edges: 1, ..Config::default() }).await;
+        for number in 0..16 {
+            let (mut device, collection) = application(&cluster, &format!("retained{number}")).await;
+            expect("an instance", 201, device.create(&collection, &body::content_instance(None, "1")).await);
+        }
+        let client = client_of(&cluster);
+        for _ in 0..20 {
+            let observer = client.observe_with_retained(everything(None), Instant::now() + PATIENCE).await;
+            let slots = observer.expect("leaders").position().times().count();
+            assert_eq!(slots as u64, cluster.shards());
+        }
+    });
+}
+
+#[test]
+fn a_new_observer_is_rejected_promptly_at_the_limit_of_a_node() {
+    beside(Duration::from_secs(120), || async {
+        let config = Config { shards: 1, edges: 1, request: "observers_max = 1", ..Config::default() };
+        let cluster = cluster(config).await;
+        let client = client_of(&cluster);
+        let _first = client.observe(everything(None), Instant::now() + PATIENCE).await.expect("a leader");
+        let second = client.observe(everything(None), Instant::now() + PATIENCE).await.err();
+        assert!(matches!(second, Some(RequestError::Busy { .. })), "{second:?}");
     });
 }

@@ -51,16 +51,19 @@ async fn the_leader_is_found_once_and_remembered() {
 }
 
 #[tokio::test]
-async fn an_observer_waits_for_a_leader_that_has_enough_of_them() {
+async fn a_leader_at_its_limit_rejects_a_new_observer_and_stays_the_leader() {
     let cluster = Cluster::of_three().await;
     let client = cluster.client().await;
     ask(&client, "finds the leader").await;
-    cluster.state().refused_observers = 3;
+    cluster.state().refused_observers = 1;
     let entity = Entity("/m2m/applications/reader".to_owned());
     let scope = Path::parse("containers/c").expect("a path");
-    let failure = client.observe(Observation { scope, entity, since: None }, within(10_000)).await.err();
+    let observation = || Observation { scope: scope.clone(), entity: entity.clone(), since: None };
+    let failure = client.observe(observation(), within(10_000)).await.err();
+    assert!(matches!(failure, Some(RequestError::Busy { .. })), "{failure:?}");
+    let failure = client.observe(observation(), within(10_000)).await.err();
     assert!(failure.is_none(), "{failure:?}");
-    assert_eq!(cluster.state().observed, [2; 4], "it still leads");
+    assert_eq!(cluster.state().observed, [2; 2], "it still leads");
     assert_eq!(ask(&client, "after").await, "created by node 2");
     assert_eq!(asked(&cluster, "after"), [2]);
 }
