@@ -193,7 +193,7 @@ fn headers(head: &[u8]) -> impl Iterator<Item = (&str, &str)> {
         .map(|(name, value)| (name, value.trim()))
 }
 
-fn parse_head(buffer: &[u8], no_body: bool) -> Result<Option<Head>, Error> {
+pub(crate) fn parse_head(buffer: &[u8], no_body: bool) -> Result<Option<Head>, Error> {
     let Some(end) = find(buffer, b"\r\n\r\n") else { return Ok(None) };
     let head_bytes = end + 4;
     let status = match buffer.get(..12) {
@@ -220,14 +220,14 @@ fn parse_head(buffer: &[u8], no_body: bool) -> Result<Option<Head>, Error> {
     Ok(Some(Head { status, head_bytes, body, close }))
 }
 
-struct Chunk {
-    start: usize,
-    length: usize,
-    end: usize,
+pub(crate) struct Chunk {
+    pub(crate) start: usize,
+    pub(crate) length: usize,
+    pub(crate) end: usize,
 }
 
 /// Parses the next chunk, or the last one (length 0) once its trailer is complete.
-fn parse_chunk(buffer: &[u8]) -> Result<Option<Chunk>, Error> {
+pub(crate) fn parse_chunk(buffer: &[u8]) -> Result<Option<Chunk>, Error> {
     let Some(line) = find(buffer, b"\r\n") else { return Ok(None) };
     let size = std::str::from_utf8(&buffer[..line]).map_err(|_| Error::Malformed("chunk size"))?;
     let size = size.split(';').next().unwrap_or_default().trim();
@@ -249,7 +249,7 @@ fn parse_chunk(buffer: &[u8]) -> Result<Option<Chunk>, Error> {
     Ok((buffer.len() >= end).then_some(Chunk { start, length, end }))
 }
 
-fn find(haystack: &[u8], needle: &[u8]) -> Option<usize> {
+pub(crate) fn find(haystack: &[u8], needle: &[u8]) -> Option<usize> {
     haystack.windows(needle.len()).position(|window| window == needle)
 }
 

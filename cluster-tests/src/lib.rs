@@ -31,4 +31,5 @@ pub mod power_cut;
 pub mod process;
 pub mod repeat;
 pub mod small_disk;
+pub mod sse;
 pub mod subscriber;
