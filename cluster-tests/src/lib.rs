@@ -11,6 +11,7 @@ pub mod catch_up;
 pub mod certificates;
 pub mod chaos;
 pub mod cluster;
+pub mod coap;
 pub mod collector;
 pub mod cwmp_box;
 pub mod device;
