@@ -24,11 +24,11 @@ mod table;
 mod time;
 mod writer;
 
-pub use batch::{Arrival, NewBatch, READINGS_MAX, stored};
+pub use batch::{Arrival, NewBatch, READINGS_MAX, stored, stored_for_writer};
 pub use document::JsonKind;
 pub use number::Number;
 pub use query::{duration, point_in_time};
 pub use reading::{Reading, Value};
 pub use summary::{Interval, Summarizer, Summary};
 pub use time::Zone;
-pub use writer::{Format, Writer};
+pub use writer::{Format, Writer, csv_name, csv_text};

@@ -19,6 +19,11 @@ use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
 use http::{HeaderMap, HeaderValue, header, request::Parts};
 use serde_json::json;
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// Time for the connection to send the cause of an error. Aborting the response discards what is still buffered.
+const CAUSE_SENT_WITHIN: Duration = Duration::from_millis(200);
 
 /// Names of the formats in the query, and their media types in Accept.
 const FORMATS: [(&str, &str, Format); 5] = [
@@ -108,15 +113,33 @@ pub(super) fn response(
     response
 }
 
-/// Writes the rest of a document as its lines come.
+/// The part of a document that is not written yet.
+enum Rest {
+    Lines(LineStream, Writer),
+    Failed(ListingError),
+}
+
+/// Writes the rest of a document as its lines come. After an error the last line is `{"error":"..."}` in every format, and the
+/// response is aborted, so that no client takes it for complete.
 fn document(lines: LineStream, writer: Writer) -> impl Stream<Item = Result<Bytes, ListingError>> {
-    stream::unfold(Some((lines, writer)), |open| async {
-        let (mut lines, mut writer) = open?;
-        match lines.next().await {
-            Some(Ok(part)) => Some((Ok(write(&mut writer, &part).into()), Some((lines, writer)))),
-            Some(Err(broken)) => Some((Err(broken), None)),
-            None => Some((Ok(Bytes::from_static(writer.end())), None)),
-        }
+    stream::unfold(Some(Rest::Lines(lines, writer)), |rest| async {
+        let (mut lines, mut writer) = match rest? {
+            Rest::Lines(lines, writer) => (lines, writer),
+            Rest::Failed(error) => {
+                sleep(CAUSE_SENT_WITHIN).await;
+                return Some((Err(error), None));
+            }
+        };
+        Some(match lines.next().await {
+            Some(Ok(part)) => (Ok(write(&mut writer, &part).into()), Some(Rest::Lines(lines, writer))),
+            Some(Err(error)) => {
+                let line_end =
+                    if matches!(writer.format(), Format::Json | Format::SenMl) { "\n" } else { "" };
+                let line = format!("{line_end}{}\n", json!({ "error": error.0 }));
+                (Ok(line.into()), Some(Rest::Failed(error)))
+            }
+            None => (Ok(Bytes::from_static(writer.end())), None),
+        })
     })
 }
 

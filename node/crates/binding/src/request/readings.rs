@@ -7,19 +7,30 @@ use super::{
 use banyan_codec::readings::{Arrival, NewBatch, Zone};
 use banyan_model::{
     Body, Content, Entity, Method, Path, Refusal, Representation, RequestPrimitive, ResourceType, Scl,
-    Timestamp, Value,
+    StatusCode, Timestamp, Value,
     readings::{READINGS, ReadingsRequest},
     value::ContentForm,
 };
 use banyan_program::clock;
 use bytes::Bytes;
 
+/// Encodings of SenML (RFC 8428, 12.3) that contain readings which cannot be read here.
+const UNSUPPORTED: [&str; 6] = [
+    "application/senml+cbor",
+    "application/sensml+cbor",
+    "application/senml+xml",
+    "application/sensml+xml",
+    "application/senml-exi",
+    "application/sensml-exi",
+];
+
 /// Returns the request that stores content at a container's readings, and what is known about them.
 ///
 /// `media_type` is the one that came with the content, if any.
 ///
 /// # Errors
-/// The content is nearly a batch of readings; the refusal names the place of the mistake.
+/// The content is nearly a batch of readings; the refusal names the place of the mistake. Or its media type promises readings in
+/// an encoding that is not supported.
 pub(crate) fn store(
     container: &Path,
     requesting_entity: Entity,
@@ -27,6 +38,14 @@ pub(crate) fn store(
     octets: &Bytes,
     arrival: Arrival,
 ) -> Result<(RequestPrimitive, NewBatch), Refusal> {
+    let essence = media_type.unwrap_or_default().split(';').next().unwrap_or_default().trim();
+    if UNSUPPORTED.iter().any(|unsupported| essence.eq_ignore_ascii_case(unsupported)) {
+        let info = format!(
+            "Content-Type: readings in {essence} are not supported; send application/senml+json, or store the content \
+             without readings at contentInstances"
+        );
+        return Err(Refusal::new(StatusCode::UnsupportedMediaType, info));
+    }
     let batch = NewBatch::read(media_type, octets, arrival)?;
     let request = RequestPrimitive {
         body: Body::Representation(instance(&batch.media_type, octets)),

@@ -108,6 +108,8 @@ async fn bad_input_is_refused_with_its_place() {
         ("application/json", r#"{"v":"#, 400, "readings: not JSON"),
         ("application/json", r#"{"contentInstance":{"content":{}}}"#, 400, "readings: a document"),
         ("text/plain", "", 400, "readings: missing"),
+        ("application/senml+cbor", "x", 415, "send application/senml+json"),
+        ("application/senml+xml; charset=utf-8", "<sensml/>", 415, "send application/senml+json"),
     ] {
         let request = format!("{POST} {HEAD}\nContent-Type: {media_type}\nContent-Length: {}", content.len());
         let request = format!("{}{content}", String::from_utf8(wire(&request)).unwrap());
@@ -209,6 +211,7 @@ async fn a_long_answer_is_written_as_it_comes_and_a_broken_one_does_not_end() {
     assert!(answer.body.ends_with("\r\n0\r\n\r\n"), "{answer:?}");
     let answer = Answer::read(bench.raw(&get("broken")).await);
     assert!(answer.status == 200 && !answer.body.ends_with("0\r\n\r\n"), "{answer:?}");
+    assert!(answer.body.trim_end().ends_with(r#"{"error":"the leader is gone"}"#), "{answer:?}");
 }
 
 #[tokio::test]

@@ -1,6 +1,6 @@
 //! A batch of readings, on its arrival and afterwards.
 
-use super::{Reading, Value, Zone, place::Place, shape, time::MeasurementTime};
+use super::{Reading, Value, Zone, place::Place, reading::BINARY, shape, time::MeasurementTime};
 use banyan_model::{Refusal, StatusCode, Timestamp, readings::MeasuredSpan};
 use std::{borrow::Cow, collections::HashSet, sync::Arc};
 
@@ -48,6 +48,8 @@ pub(super) struct Builder {
     time_max: Timestamp,
     /// `None` for content that is stored already.
     arrival: Option<Arrival>,
+    /// True if the units of binary values start with [`BINARY`].
+    marks_binary: bool,
 }
 
 /// Reason to stop reading.
@@ -93,14 +95,18 @@ pub fn stored(
     created: Timestamp,
     span: Option<MeasuredSpan>,
 ) -> Vec<Reading> {
-    let mut builder = Builder::new(created, None);
-    if shape::read(media_type, octets, &mut builder).is_err() {
-        return Vec::new();
-    }
-    match span {
-        Some(span) => builder.readings(span.last),
-        None => builder.readings_at(created),
-    }
+    Builder::new(created, None).stored(media_type, octets, created, span)
+}
+
+/// Like [`stored`], for readings that go to a [`Writer`](super::Writer). Binary values carry a mark in their unit, which the
+/// writer removes; it returns them as `vd` in SenML.
+pub fn stored_for_writer(
+    media_type: Option<&str>,
+    bytes: &[u8],
+    created: Timestamp,
+    span: Option<MeasuredSpan>,
+) -> Vec<Reading> {
+    Builder { marks_binary: true, ..Builder::new(created, None) }.stored(media_type, bytes, created, span)
 }
 
 const TOO_NEW: &str = "more than a day ahead of the clock of this server";
@@ -115,6 +121,32 @@ impl Builder {
             names: HashSet::new(),
             time_max: Timestamp(now.0.saturating_add(AHEAD_MAX)),
             arrival,
+            marks_binary: false,
+        }
+    }
+
+    fn stored(
+        mut self,
+        media_type: Option<&str>,
+        bytes: &[u8],
+        created: Timestamp,
+        span: Option<MeasuredSpan>,
+    ) -> Vec<Reading> {
+        if shape::read(media_type, bytes, &mut self).is_err() {
+            return Vec::new();
+        }
+        match span {
+            Some(span) => self.readings(span.last),
+            None => self.readings_at(created),
+        }
+    }
+
+    /// Returns the unit of a binary value.
+    pub(super) fn binary_unit(&self, unit: Option<Arc<str>>) -> Option<Arc<str>> {
+        if self.marks_binary {
+            Some([BINARY, unit.as_deref().unwrap_or_default()].concat().into())
+        } else {
+            unit
         }
     }
 

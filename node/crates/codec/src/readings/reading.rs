@@ -26,3 +26,7 @@ pub enum Value {
     Text(Box<str>),
     Bool(bool),
 }
+
+/// Start of the unit of a reading whose text is binary data in base64url (`vd` in SenML). The released types have no other room
+/// for this, and no real unit starts with white space.
+pub(super) const BINARY: &str = " ";

@@ -103,7 +103,8 @@ impl Members<'_> {
                 "s" => self.builder.name(record, [name.as_deref().unwrap_or_default(), ".sum"])?,
                 _ => name.clone(),
             };
-            self.builder.add(&time_place, time, name, value, unit.clone())?;
+            let unit = if label == "vd" { self.builder.binary_unit(unit.clone()) } else { unit.clone() };
+            self.builder.add(&time_place, time, name, value, unit)?;
         }
         Ok(())
     }

@@ -3,6 +3,7 @@
 use super::{
     Number, Reading, Summary, Value,
     number::Comma,
+    reading::BINARY,
     table::{IN_UTC, is_plain_name, is_plain_text, marked},
 };
 use banyan_model::Timestamp;
@@ -51,9 +52,14 @@ enum Cell<'a> {
     /// A name or unit.
     Name(&'a str),
     Value(&'a Value),
+    /// Binary data in base64url.
+    Binary(&'a str),
     Number(&'a Number),
     Count(u64),
 }
+
+/// SenML name of a reading without a name, and the prefix of a name that SenML does not allow to start as it does.
+const UNNAMED: &str = "value";
 
 const READING: [&str; 3] = ["name", "value", "unit"];
 const SUMMARY: [&str; 7] = ["name", "unit", "min", "max", "mean", "last", "count"];
@@ -88,7 +94,13 @@ impl Writer {
     pub fn readings(&mut self, readings: &[Reading]) -> Vec<u8> {
         self.rows(readings, |reading| {
             let Reading { time, name, value, unit } = reading;
-            (*time, [Cell::name(name), Cell::Value(value), Cell::name(unit)])
+            let value = match value {
+                Value::Text(text) if unit.as_ref().is_some_and(|unit| unit.starts_with(BINARY)) => {
+                    Cell::Binary(text)
+                }
+                value => Cell::Value(value),
+            };
+            (*time, [Cell::name(name), value, Cell::unit(unit)])
         })
     }
 
@@ -101,7 +113,7 @@ impl Writer {
             let Summary { time, name, unit, min, max, mean, last, count } = summary;
             let cells = [
                 Cell::name(name),
-                Cell::name(unit),
+                Cell::unit(unit),
                 Cell::number(min),
                 Cell::number(max),
                 Cell::number(mean),
@@ -201,7 +213,12 @@ fn record(out: &mut Vec<u8>, Timestamp(millis): Timestamp, cells: &[Cell<'_>]) {
     out.extend_from_slice(format!("{{\"t\":{seconds}").as_bytes());
     for (column, cell) in READING.iter().zip(cells) {
         let label = match (column, cell) {
+            (&"name", cell) => {
+                write_senml_name(out, if let Cell::Name(name) = cell { name } else { "" });
+                continue;
+            }
             (_, Cell::Missing) => continue,
+            (_, Cell::Binary(_)) => "vd",
             (_, Cell::Value(Value::Text(_))) => "vs",
             (_, Cell::Value(Value::Bool(_))) => "vb",
             (column, _) => &column[..1],
@@ -212,7 +229,48 @@ fn record(out: &mut Vec<u8>, Timestamp(millis): Timestamp, cells: &[Cell<'_>]) {
     out.push(b'}');
 }
 
+/// Writes the name of a record. RFC 8428, 4.5.1 requires one that starts with a letter or digit and contains only these and
+/// `-:./_`. Any other name is escaped, and the original goes into the label `name`, which other receivers ignore (4.4).
+fn write_senml_name(out: &mut Vec<u8>, name: &str) {
+    let mut valid = String::with_capacity(name.len());
+    if !name.starts_with(|first: char| first.is_ascii_alphanumeric()) {
+        valid.push_str(UNNAMED);
+    }
+    for byte in name.bytes() {
+        if byte.is_ascii_alphanumeric() || b"-:./_".contains(&byte) {
+            valid.push(byte.into());
+        } else {
+            valid.push_str(&format!("_{byte:02X}"));
+        }
+    }
+    out.extend_from_slice(b",\"n\":");
+    write_text(out, &valid);
+    if valid != name {
+        out.extend_from_slice(b",\"name\":");
+        write_text(out, name);
+    }
+}
+
+/// Returns a name or unit as a CSV cell, with an apostrophe if a spreadsheet would take it for a formula.
+pub fn csv_name(name: &str) -> String {
+    Cell::Name(name).in_table(Comma::Unclear)
+}
+
+/// Returns a text value as a CSV cell, with an apostrophe if it would be taken for a formula or a number.
+pub fn csv_text(text: &str) -> String {
+    text_cell(text, Comma::Unclear)
+}
+
+fn text_cell(text: &str, comma: Comma) -> String {
+    marked(text, |text| is_plain_text(text, comma))
+}
+
 impl<'a> Cell<'a> {
+    fn unit(unit: &'a Option<Arc<str>>) -> Cell<'a> {
+        let unit = unit.as_deref().map(|unit| unit.strip_prefix(BINARY).unwrap_or(unit));
+        unit.filter(|unit| !unit.is_empty()).map_or(Cell::Missing, Cell::Name)
+    }
+
     fn name(name: &'a Option<Arc<str>>) -> Cell<'a> {
         name.as_deref().map_or(Cell::Missing, Cell::Name)
     }
@@ -223,7 +281,7 @@ impl<'a> Cell<'a> {
 
     fn write_json(&self, out: &mut Vec<u8>) {
         let digits = match self {
-            Cell::Name(text) => return write_text(out, text),
+            Cell::Name(text) | Cell::Binary(text) => return write_text(out, text),
             Cell::Value(Value::Text(text)) => return write_text(out, text),
             Cell::Value(Value::Number(number)) => number.to_string(),
             Cell::Number(number) => number.to_string(),
@@ -238,7 +296,8 @@ impl<'a> Cell<'a> {
         match self {
             Cell::Missing => String::new(),
             Cell::Name(name) => marked(name, is_plain_name),
-            Cell::Value(Value::Text(text)) => marked(text, |text| is_plain_text(text, comma)),
+            Cell::Value(Value::Text(text)) => text_cell(text, comma),
+            Cell::Binary(text) => text_cell(text, comma),
             Cell::Value(Value::Number(number)) => with_comma(number.as_str(), comma),
             Cell::Number(number) => with_comma(number.as_str(), comma),
             Cell::Value(Value::Bool(value)) => value.to_string(),

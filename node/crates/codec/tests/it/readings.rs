@@ -1,6 +1,6 @@
 //! Readings that are written in any format are read again as they were.
 
-use banyan_codec::readings::{Arrival, Format, NewBatch, Reading, Value, Writer, stored};
+use banyan_codec::readings::{Arrival, Format, NewBatch, Reading, Value, Writer, stored, stored_for_writer};
 use banyan_model::Timestamp;
 use proptest::{collection::vec, option, prelude::*, sample::select};
 use std::sync::Arc;
@@ -124,7 +124,7 @@ fn each_format_has_its_form() {
             r#"[
 {"t":1798027200.5,"n":"power","v":21.50,"u":"kW"},
 {"t":1798028100,"n":"state","vs":"=1+1"},
-{"t":1798029000,"vb":true}
+{"t":1798029000,"n":"value","name":"","vb":true}
 ]
 "#,
         ),
@@ -147,5 +147,25 @@ fn each_format_has_its_form() {
     {
         let writer = Writer::new(format, false);
         assert_eq!(String::from_utf8([&writer.begin(), writer.end()].concat()).unwrap(), expected);
+    }
+}
+
+#[test]
+fn senml_has_valid_names_and_keeps_binary_values() {
+    let document = r#"[{"t":1798027200,"n":"Außen Temp","v":1},{"t":1798027200,"n":"/3/0","vs":"aGk"},
+        {"t":1798027200,"n":"tag","vd":"aGk"},{"t":1798027200,"n":"raw","vd":"aGk","u":"B"}]"#;
+    let at = Timestamp(1_798_027_200_000);
+    let written = |format, read: fn(Option<&str>, &[u8], Timestamp, _) -> Vec<Reading>| {
+        let readings = read(Some("application/senml+json"), document.as_bytes(), at, None);
+        String::from_utf8(Writer::new(format, false).readings(&readings)).unwrap()
+    };
+    let expected = r#"
+{"t":1798027200,"n":"Au_C3_9Fen_20Temp","name":"Außen Temp","v":1},
+{"t":1798027200,"n":"value/3/0","name":"/3/0","vs":"aGk"},
+{"t":1798027200,"n":"tag","vd":"aGk"},
+{"t":1798027200,"n":"raw","vd":"aGk","u":"B"}"#;
+    assert_eq!(written(Format::SenMl, stored_for_writer), expected);
+    for format in FORMATS.into_iter().filter(|format| *format != Format::SenMl) {
+        assert_eq!(written(format, stored_for_writer), written(format, stored), "{format:?}");
     }
 }

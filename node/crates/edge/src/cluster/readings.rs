@@ -1,7 +1,7 @@
 //! Readings of a container, from the instances that hold them. The nodes send these in the order of measurement, page by
 //! page; `merge` puts their readings into order, and `selected` makes the lines that the client has asked for.
 //!
-//! Only readings of instances that overlap are held, up to a limit. The next page is fetched when the connection has taken
+//! Only readings of instances that overlap are held, a bounded number. The next page is fetched when the connection has taken
 //! the lines of the one before, as with other listings (docs/decisions/0019).
 
 mod merge;
@@ -14,14 +14,14 @@ use banyan_binding::{
 };
 use banyan_client::Client;
 use banyan_model::{
-    Body, Path, RequestPrimitive, ResponsePrimitive, StatusCode,
+    Body, RequestPrimitive, ResponsePrimitive, StatusCode,
     readings::{ReadingsPage, ReadingsRequest},
 };
 use futures_util::stream;
 use selected::Selected;
 use std::{mem, time::Duration};
 use tokio::{sync::OwnedSemaphorePermit, time::Instant};
-use tracing::debug;
+use tracing::warn;
 
 /// Readings that are fetched page by page.
 struct Source {
@@ -45,11 +45,11 @@ pub(super) async fn read(
     let Body::Readings(page) = mem::replace(&mut answer.body, Body::None) else { return Err(answer) };
     let mut source =
         Source { client: forwarder.client.clone(), request, timeout: forwarder.timeout, selected };
-    let mut first = vec![source.selected.add(page)?];
+    let mut first = vec![source.selected.add(page)];
     // A header names the lines after these, so all of them have to be there before it.
     while has_limit && !source.selected.is_complete() {
         let page = source.next_page().await?;
-        first.push(source.selected.add(page)?);
+        first.push(source.selected.add(page));
     }
     if source.selected.is_complete() {
         return Ok(SelectedLines { first, rest: None, next: source.selected.next() });
@@ -68,14 +68,11 @@ async fn next_lines((mut source, permit): OpenSource) -> Result<Option<(Lines, O
     if source.selected.is_complete() {
         return Ok(None);
     }
-    let broken = |target: &Path, status: StatusCode, info: &str| {
-        debug!(%target, ?status, info, "readings broke off");
-        ListingError(format!("{status:?} {info}"))
-    };
-    let page = source.next_page().await;
-    let page = page.map_err(|answer| broken(&source.request.target, answer.status, &answer.info))?;
+    let page = source.next_page().await.map_err(|ResponsePrimitive { status, info, .. }| {
+        warn!(path = %source.request.target, ?status, info, "response with readings aborted");
+        ListingError(if info.is_empty() { format!("{status:?}") } else { format!("{status:?}: {info}") })
+    })?;
     let lines = source.selected.add(page);
-    let lines = lines.map_err(|refusal| broken(&source.request.target, refusal.status, &refusal.info))?;
     Ok(Some((lines, (source, permit))))
 }
 

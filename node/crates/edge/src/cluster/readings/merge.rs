@@ -1,16 +1,16 @@
 //! Puts the readings of overlapping instances into order. Of readings with the same name and time those of the instance that
 //! arrived last remain, so a longer version of a day replaces the one before.
+//!
+//! Memory is bounded however many instances overlap. When too many readings are held, the last ones in the order are dropped,
+//! and the current pass over the instances ends before them. The next pass fetches the instances again and starts there.
 
 use banyan_binding::handler::Selection;
-use banyan_codec::readings::{Reading, stored};
+use banyan_codec::readings::{Reading, stored_for_writer};
 use banyan_model::{
-    Refusal, StatusCode, Timestamp,
+    Timestamp,
     readings::{MeasuredInstance, ReadingsOrder},
 };
 use std::{collections::BTreeMap, mem, sync::Arc};
-
-/// Most readings that are held at a time.
-const HELD_MAX: usize = 200_000;
 
 /// Readings that may be followed by others of the same or an earlier place in the order.
 pub(super) struct Merge {
@@ -21,6 +21,12 @@ pub(super) struct Merge {
     held: BTreeMap<Place, Group>,
     /// Number of held readings.
     count: usize,
+    /// Maximum number of readings that are held between two instances, unless they all have one name and time.
+    held_max: usize,
+    /// First place of this pass; earlier passes have returned everything before it.
+    start: Option<Place>,
+    /// First place that is left to the next pass.
+    end: Option<Place>,
 }
 
 /// Rank of the time, which ascends in either order, and name.
@@ -33,35 +39,74 @@ struct Group {
 }
 
 impl Merge {
-    pub(super) fn new(selection: &Selection, order: ReadingsOrder) -> Merge {
-        let Selection { since, until, names, .. } = selection;
-        Merge { order, since: *since, until: *until, names: names.clone(), held: BTreeMap::new(), count: 0 }
+    pub(super) fn new(selection: &Selection, order: ReadingsOrder, held_max: usize) -> Merge {
+        Merge {
+            order,
+            since: selection.since,
+            until: selection.until,
+            names: selection.names.clone(),
+            held: BTreeMap::new(),
+            count: 0,
+            held_max,
+            start: None,
+            end: None,
+        }
+    }
+
+    /// Returns `since` and `until` of the instances that this pass needs.
+    pub(super) fn times(&self) -> (Option<Timestamp>, Option<Timestamp>) {
+        match (&self.start, self.order) {
+            (None, _) => (self.since, self.until),
+            (Some((rank, _)), ReadingsOrder::OldestFirst) => (Some(Timestamp(*rank)), self.until),
+            (Some((rank, _)), ReadingsOrder::NewestFirst) => {
+                (self.since, Some(Timestamp((!rank).saturating_add(1))))
+            }
+        }
     }
 
     /// Adds the selected readings of an instance.
-    pub(super) fn add(&mut self, instance: &MeasuredInstance) -> Result<(), Refusal> {
+    pub(super) fn add(&mut self, instance: &MeasuredInstance) {
+        if self.is_after_pass(instance.first()) && self.is_after_pass(instance.last()) {
+            return;
+        }
         let MeasuredInstance { sequence, creation_time, span, content, .. } = instance;
-        let mut readings = stored(content.content_type.as_deref(), &content.bytes, *creation_time, *span);
-        readings.retain(|reading| self.selects(reading));
-        for reading in readings {
-            let group = self.held.entry((self.rank(reading.time), reading.name.clone()));
-            let group = group.or_insert_with(|| Group { sequence: *sequence, readings: Vec::new() });
+        for reading in
+            stored_for_writer(content.content_type.as_deref(), &content.bytes, *creation_time, *span)
+        {
+            let place = (self.rank(reading.time), reading.name.clone());
+            if !self.is_in_pass(&place) || !self.selects(&reading) {
+                continue;
+            }
+            let new_group = || Group { sequence: *sequence, readings: Vec::with_capacity(1) };
+            let group = self.held.entry(place).or_insert_with(new_group);
             if group.sequence < *sequence {
                 self.count -= group.readings.len();
-                *group = Group { sequence: *sequence, readings: Vec::new() };
+                *group = new_group();
             }
             if group.sequence == *sequence {
                 group.readings.push(reading);
                 self.count += 1;
             }
         }
-        if self.count > HELD_MAX {
-            let info = format!(
-                "more than {HELD_MAX} readings in batches that overlap: select fewer with since, until or name"
-            );
-            return Err(Refusal::new(StatusCode::Forbidden, info));
+        // The first group always stays, so that every pass makes progress.
+        while self.count > self.held_max
+            && self.held.len() > 1
+            && let Some((place, group)) = self.held.pop_last()
+        {
+            self.count -= group.readings.len();
+            self.end = Some(place);
         }
-        Ok(())
+    }
+
+    /// Returns true if readings of this time, and all after it in the order, are left to the next pass.
+    pub(super) fn is_after_pass(&self, time: Timestamp) -> bool {
+        self.end.as_ref().is_some_and(|end| (self.rank(time), None) >= *end)
+    }
+
+    /// Starts the next pass, once all readings of this one are taken. Returns false if no readings were left to it.
+    pub(super) fn start_next_pass(&mut self) -> bool {
+        self.start = self.end.take();
+        self.start.is_some()
     }
 
     /// Returns the readings before a time in the order, or all.
@@ -74,6 +119,11 @@ impl Merge {
         let readings: Vec<Reading> = groups.flat_map(|group| group.readings).collect();
         self.count -= readings.len();
         readings
+    }
+
+    fn is_in_pass(&self, place: &Place) -> bool {
+        self.start.as_ref().is_none_or(|start| place >= start)
+            && self.end.as_ref().is_none_or(|end| place < end)
     }
 
     fn selects(&self, reading: &Reading) -> bool {

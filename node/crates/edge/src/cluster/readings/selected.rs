@@ -5,7 +5,7 @@ use super::merge::Merge;
 use banyan_binding::handler::{Lines, NextLines, Selection};
 use banyan_codec::readings::{Reading, Summarizer, Summary};
 use banyan_model::{
-    Refusal, Timestamp,
+    Timestamp,
     readings::{ReadingsOrder, ReadingsPage, ReadingsPlace, ReadingsQuery},
 };
 
@@ -23,6 +23,19 @@ const LONG: PageSize = PageSize { instances: 1_000, octets: 256 << 10 };
 const SHORT: PageSize = PageSize { instances: 2, octets: 8 << 10 };
 /// Octets of a reading with its name and time.
 const READING_OCTETS: u32 = 100;
+
+/// Maximum number of readings that a response holds at a time.
+const HELD_MAX: usize = 200_000;
+/// Number of readings that a short response may hold beyond its lines.
+const HELD_SPARE: usize = 1_000;
+
+/// Returns the number of readings to hold: a response with few lines needs only the first ones.
+fn held_max(selection: &Selection) -> usize {
+    let Selection { every, newest, limit, skip, .. } = selection;
+    let lines = newest.iter().chain(limit).min().filter(|_| every.is_none());
+    let lines = lines.and_then(|lines| usize::try_from(lines.saturating_add(*skip)).ok());
+    lines.map_or(HELD_MAX, |lines| lines.saturating_add(HELD_SPARE).min(HELD_MAX))
+}
 
 impl PageSize {
     /// Returns the size of the first page. It grows if that is too short.
@@ -80,7 +93,7 @@ impl Selected {
         };
         Selected {
             order,
-            merge: Merge::new(&selection, order),
+            merge: Merge::new(&selection, order, held_max(&selection)),
             summarizer: selection.every.map(Summarizer::new),
             after: None,
             page_size: PageSize::first(&selection),
@@ -100,9 +113,10 @@ impl Selected {
 
     /// Returns the query for the next page.
     pub(super) fn query(&self) -> ReadingsQuery {
+        let (since, until) = self.merge.times();
         ReadingsQuery {
-            since: self.selection.since,
-            until: self.selection.until,
+            since,
+            until,
             order: self.order,
             after: self.after,
             instances_max: self.page_size.instances,
@@ -111,26 +125,27 @@ impl Selected {
     }
 
     /// Returns the lines that the next page completes.
-    pub(super) fn add(&mut self, page: ReadingsPage) -> Result<Lines, Refusal> {
+    pub(super) fn add(&mut self, page: ReadingsPage) -> Lines {
         for instance in &page.instances {
-            self.merge.add(instance)?;
+            self.merge.add(instance);
         }
-        self.after = page.next;
+        self.after = page.next.filter(|place| !self.merge.is_after_pass(place.time));
         self.page_size.grow();
-        let readings = self.merge.take(page.next.map(|place| place.time));
+        let readings = self.merge.take(self.after.map(|place| place.time));
+        let is_last = self.after.is_none() && !self.merge.start_next_pass();
         let lines = match &mut self.summarizer {
             None => Lines::Readings(self.window.select(readings, |reading: &Reading| reading.time)),
             Some(summarizer) => {
                 let mut summaries: Vec<Summary> =
                     readings.into_iter().flat_map(|reading| summarizer.add(reading)).collect();
-                if page.next.is_none() {
+                if is_last {
                     summaries.extend(summarizer.end());
                 }
                 Lines::Summaries(self.window.select(summaries, |summary: &Summary| summary.time))
             }
         };
-        self.window.is_complete |= page.next.is_none();
-        Ok(lines)
+        self.window.is_complete |= is_last;
+        lines
     }
 
     /// Returns true if there are no further lines in this answer.

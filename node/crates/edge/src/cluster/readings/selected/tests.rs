@@ -30,7 +30,10 @@ fn instance(sequence: u64, readings: &str) -> MeasuredInstance {
 
 /// Answers a selection from instances, with pages of two as a node makes them.
 fn answer(instances: &[MeasuredInstance], selection: &Selection) -> (Vec<String>, Option<NextLines>) {
-    let mut selected = Selected::new(selection.clone());
+    answer_of(Selected::new(selection.clone()), instances)
+}
+
+fn answer_of(mut selected: Selected, instances: &[MeasuredInstance]) -> (Vec<String>, Option<NextLines>) {
     let mut lines = Vec::new();
     while !selected.is_complete() {
         let query = selected.query();
@@ -64,7 +67,7 @@ fn answer(instances: &[MeasuredInstance], selection: &Selection) -> (Vec<String>
             ReadingsPlace { time, sequence: last.sequence }
         });
         page.truncate(2);
-        lines.extend(shown(selected.add(ReadingsPage { instances: page, next }).unwrap()));
+        lines.extend(shown(selected.add(ReadingsPage { instances: page, next })));
     }
     (lines, selected.next())
 }
@@ -191,6 +194,47 @@ fn a_few_readings_need_a_short_page() {
         (1_000, 256 << 10)
     );
     let mut selected = Selected::new(Selection { newest: Some(1), ..Selection::default() });
-    selected.add(ReadingsPage::default()).unwrap();
+    selected.add(ReadingsPage::default());
     assert_eq!(selected.query().octets_max, 64 << 10);
+}
+
+#[test]
+fn the_result_does_not_depend_on_how_many_readings_are_held() {
+    let mut instances = instances();
+    instances.push(instance(7, "10:15 c=1, 10:15 d=1, 10:15 d=2, 10:15 e=1, 10:50 c=2"));
+    instances.push(instance(8, "09:30 c=0, 10:15 e=9, 11:00 a=6"));
+    for every in [None, duration("1h").and_then(Interval::new)] {
+        for (newest, limit) in [(None, None), (Some(100), None), (Some(5), None), (None, Some(6))] {
+            let selection = Selection { every, newest, limit, ..Selection::default() };
+            let expected = answer(&instances, &selection);
+            for held_max in 1..12 {
+                let mut selected = Selected::new(selection.clone());
+                selected.merge = Merge::new(&selection, selected.order, held_max);
+                assert_eq!(answer_of(selected, &instances), expected, "{selection:?}, {held_max} held");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_year_of_hours_for_24_quantities_can_be_read() {
+    let created = time("00:00");
+    let year = |number: u64| {
+        let rows = (0..8_760).map(|hour| format!("{},{number}\n", 1_735_689_600 + 3_600 * hour));
+        let table = format!("time,q{number:02}\n{}", rows.collect::<String>());
+        let arrival = Arrival { at: created, time: None, zone: None };
+        let NewBatch { media_type, span, .. } = NewBatch::read(None, table.as_bytes(), arrival).unwrap();
+        let content =
+            Content { content_type: Some(media_type), bytes: table.into(), form: ContentForm::Text };
+        MeasuredInstance { id: number.to_string(), sequence: number, creation_time: created, span, content }
+    };
+    let instances: Vec<MeasuredInstance> = (1..=24).map(year).collect();
+    let (lines, _) = answer(&instances, &Selection::default());
+    assert_eq!(lines.len(), 24 * 8_760);
+    for (index, line) in lines.iter().enumerate() {
+        let (hour, number) = (index / 24 % 24, index % 24 + 1);
+        assert_eq!(*line, format!("{hour:02}:00 q{number:02}={number}"));
+    }
+    let newest = Selection { newest: Some(1), ..Selection::default() };
+    assert_eq!(answer(&instances, &newest).0, ["23:00 q01=1"]);
 }
