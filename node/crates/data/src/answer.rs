@@ -4,6 +4,7 @@ use crate::{DataError, edge::Edge, print::Row};
 use banyan_binding::http::AnswerBody;
 use bytes::{Bytes, BytesMut};
 use indicatif::{ProgressBar, ProgressStyle};
+use serde_json::Value;
 use std::{
     io::{self, IsTerminal},
     time::Duration,
@@ -20,6 +21,8 @@ pub(crate) struct Answer<'a> {
     body: AnswerBody,
     /// Octets behind the last complete line.
     rest: BytesMut,
+    /// The last part that has arrived.
+    last: Bytes,
     progress: ProgressBar,
 }
 
@@ -36,12 +39,22 @@ impl Answer<'_> {
         if !progress.is_hidden() {
             progress.enable_steady_tick(TICK);
         }
-        Answer { edge, body, rest: BytesMut::new(), progress }
+        let mut answer = Answer::without_progress(edge, body);
+        answer.progress = progress;
+        answer
+    }
+
+    pub(crate) fn without_progress(edge: &Edge, body: AnswerBody) -> Answer<'_> {
+        Answer { edge, body, rest: BytesMut::new(), last: Bytes::new(), progress: ProgressBar::hidden() }
     }
 
     /// Returns the next octets; `None` at the end.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, DataError> {
-        let part = self.body.next().await.map_err(|source| self.edge.silent(source))?;
+        let part = self.body.next().await.map_err(|source| match cause(&self.last) {
+            Some(why) => DataError::Busy { edge: self.edge.origin.clone(), why },
+            None => self.edge.silent(source),
+        })?;
+        self.last = part.clone().unwrap_or_default();
         self.progress.inc(part.as_ref().map_or(0, |part| part.len() as u64));
         Ok(part)
     }
@@ -49,7 +62,8 @@ impl Answer<'_> {
     /// Returns the next rows of an answer that has one in each line; `None` at the end.
     pub(crate) async fn rows(&mut self) -> Result<Option<Vec<Row>>, DataError> {
         let mut is_whole = false;
-        while !is_whole && self.rest.len() < PART {
+        // A line with the cause of an error is no row; the error follows it.
+        while !is_whole && (self.rest.len() < PART || cause(&self.last).is_some()) {
             match self.next().await? {
                 Some(part) => self.rest.extend_from_slice(&part),
                 None => is_whole = true,
@@ -66,6 +80,13 @@ impl Answer<'_> {
         let rows = rows.map_err(|error| self.edge.unexpected(error))?;
         Ok((!rows.is_empty()).then_some(rows))
     }
+}
+
+/// Returns the cause that an edge gives in the last line before it aborts a response with readings.
+fn cause(part: &[u8]) -> Option<String> {
+    let line = part.trim_ascii_end().rsplit(|byte| *byte == b'\n').next()?;
+    let line: Value = serde_json::from_slice(line).ok()?;
+    Some(line.get("error")?.as_str()?.to_owned())
 }
 
 impl Drop for Answer<'_> {

@@ -100,7 +100,7 @@ impl Options {
             Some(file) => {
                 let token = fs::read_to_string(file).map(Zeroizing::new);
                 let token = token.map_err(|source| DataError::File { file: file.clone(), source })?;
-                Some(Zeroizing::new(format!("Bearer {}", token.trim())))
+                Some(Zeroizing::new(format!("Bearer {}", token.trim_start_matches('\u{feff}').trim())))
             }
             None => None,
         };

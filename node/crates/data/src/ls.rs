@@ -3,12 +3,14 @@
 use crate::{
     DataError,
     address::Address,
+    answer::Answer,
     edge::{Edge, JSON_LINES, NOTHING, Options},
     print::{self, Output, Row, Table},
 };
-use banyan_program::table;
+use banyan_binding::http::SendError;
+use banyan_program::{exit_reason, output::note, table};
 use clap::Args;
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{StreamExt, stream};
 use http::Method;
 use serde_json::{Value, value::to_raw_value};
 
@@ -43,10 +45,34 @@ impl Ls {
     pub(crate) async fn run(self) -> Result<(), DataError> {
         let edge = self.options.open()?;
         let entries = self.entries(&edge).await?;
-        let rows: Vec<Row> =
-            stream::iter(entries).map(|entry| self.row(&edge, entry)).buffered(AT_ONCE).try_collect().await?;
+        let mut outcomes = stream::iter(&entries).map(|entry| self.details(&edge, entry)).buffered(AT_ONCE);
+        let mut rows = Vec::with_capacity(entries.len());
+        let mut failure = None;
+        // A container that cannot be read is listed without details, and fails the command only at its end.
+        while let Some(outcome) = outcomes.next().await {
+            let name = &entries[rows.len()].name;
+            let mut row = match outcome {
+                Ok(row) => row,
+                // Only an aborted response concerns a single container; otherwise the edge itself is unreachable.
+                Err(DataError::Silent { edge, source }) if !matches!(source, SendError::Answer(_)) => {
+                    return Err(DataError::Silent { edge, source });
+                }
+                Err(error) => {
+                    note(print::plain(&format!("{name}: {}", exit_reason::sentence(&error))));
+                    failure.get_or_insert(error);
+                    Row::new()
+                }
+            };
+            set(&mut row, "path", name.as_str().into());
+            rows.push(row);
+        }
+        self.print(&rows)?;
+        failure.map_or(Ok(()), Err)
+    }
+
+    fn print(&self, rows: &[Row]) -> Result<(), DataError> {
         match self.options.output {
-            Output::Table => print::write(Table::default().page(&rows).as_bytes()),
+            Output::Table => print::write(Table::default().page(rows).as_bytes()),
             Output::Json => {
                 let documents: Vec<String> = rows.iter().map(print::json_line).collect();
                 print::write(&print::indented(format!("[{}]", documents.join(",")).as_bytes()))
@@ -54,7 +80,7 @@ impl Ls {
             Output::Jsonl => print::write(rows.iter().map(print::json_line).collect::<String>().as_bytes()),
             Output::Csv => {
                 let columns = &COLUMNS[..if self.long { COLUMNS.len() } else { SHORT }];
-                let table = print::csv_lines(columns, &rows)?;
+                let table = print::csv_lines(columns, rows)?;
                 print::write(&[columns.join(",").as_bytes(), b"\n", &table].concat())
             }
             Output::Raw => {
@@ -87,24 +113,28 @@ impl Ls {
         Ok(entries)
     }
 
-    async fn row(&self, edge: &Edge, entry: Entry) -> Result<Row, DataError> {
-        let Entry { name, path, is_container } = entry;
-        let mut row = if is_container { newest(edge, &path).await? } else { Row::new() };
-        let mut set = |column: &str, value: Value| {
-            row.extend(to_raw_value(&value).ok().map(|value| (column.to_owned(), value)));
-        };
-        set("path", name.into());
-        if self.long && is_container {
+    /// Returns the row of an entry, without its name.
+    async fn details(&self, edge: &Edge, entry: &Entry) -> Result<Row, DataError> {
+        let Entry { path, is_container, .. } = entry;
+        if !is_container {
+            return Ok(Row::new());
+        }
+        let mut row = newest(edge, path).await?;
+        if self.long {
             for (column, attribute) in [("count", "currentNrOfInstances"), ("size", "currentByteSize")] {
                 let mut document = edge.document(&format!("{path}/contentInstances/{attribute}")).await?;
                 let value = document[attribute].take();
                 let size =
                     value.as_u64().filter(|_| column == "size" && self.options.output == Output::Table);
-                set(column, size.map_or(value, |size| table::bytes(size).into()));
+                set(&mut row, column, size.map_or(value, |size| table::bytes(size).into()));
             }
         }
         Ok(row)
     }
+}
+
+fn set(row: &mut Row, column: &str, value: Value) {
+    row.extend(to_raw_value(&value).ok().map(|value| (column.to_owned(), value)));
 }
 
 /// Returns the members of a collection. `name` makes what is shown of their names and paths.
@@ -131,11 +161,8 @@ async fn newest(edge: &Edge, path: &str) -> Result<Row, DataError> {
     let path = format!("{path}/readings?newest=1");
     match edge.open(Method::GET, &path, JSON_LINES, NOTHING).await {
         Ok(answer) => {
-            let line = answer.into_body().collect().await.map_err(|source| edge.silent(source))?;
-            if line.is_empty() {
-                return Ok(Row::new());
-            }
-            serde_json::from_slice(&line).map_err(|error| edge.unexpected(error))
+            let rows = Answer::without_progress(edge, answer.into_body()).rows().await?;
+            Ok(rows.and_then(|mut rows| rows.pop()).unwrap_or_default())
         }
         Err(DataError::Missing(_) | DataError::Refused { status: 401, .. }) => Ok(Row::new()),
         Err(error) => Err(error),

@@ -1,12 +1,14 @@
 //! Answers on standard output, as tables for people and in the formats of programs.
 
 use crate::{DataError, edge};
+use banyan_codec::readings::{csv_name, csv_text};
 use banyan_program::table;
 use clap::ValueEnum;
 use serde_json::value::RawValue;
 use std::{
     collections::BTreeMap,
-    io::{self, Write},
+    io::{self, IsTerminal, Write},
+    sync::atomic::{AtomicU8, Ordering},
 };
 
 /// Output format.
@@ -36,14 +38,46 @@ impl Output {
     }
 }
 
-/// Writes octets to standard output.
-pub(crate) fn write(octets: &[u8]) -> Result<(), DataError> {
+/// Writes bytes to standard output: unchanged to a file or pipe, and with control characters escaped to a terminal.
+pub(crate) fn write(bytes: &[u8]) -> Result<(), DataError> {
+    /// The last byte of the previous call; a character can be split between two.
+    static PREVIOUS: AtomicU8 = AtomicU8::new(0);
+    let Some(last) = bytes.last() else { return Ok(()) };
     let mut out = io::stdout().lock();
-    let written = out.write_all(octets).and_then(|()| out.flush());
-    written.map_err(|error| match error.kind() {
+    let written = if out.is_terminal() {
+        out.write_all(&for_terminal(PREVIOUS.swap(*last, Ordering::Relaxed), bytes))
+    } else {
+        out.write_all(bytes)
+    };
+    written.and_then(|()| out.flush()).map_err(|error| match error.kind() {
         io::ErrorKind::BrokenPipe => DataError::ReaderGone,
         _ => DataError::Print(error),
     })
+}
+
+/// Escapes all control characters except tabs and line ends, because a value must not control the reader's terminal.
+fn for_terminal(mut previous: u8, bytes: &[u8]) -> Vec<u8> {
+    /// First byte of the control characters U+0080 to U+009F in UTF-8.
+    const C1_START: u8 = 0xC2;
+    let mut out = Vec::with_capacity(bytes.len());
+    for (index, &byte) in bytes.iter().enumerate() {
+        let is_control = match byte {
+            b'\n' | b'\t' => false,
+            b'\r' => bytes.get(index + 1) != Some(&b'\n'),
+            0x80..=0x9F if previous == C1_START => {
+                out.pop();
+                true
+            }
+            _ => byte.is_ascii_control(),
+        };
+        if is_control {
+            out.extend_from_slice(char::from(byte).escape_default().to_string().as_bytes());
+        } else {
+            out.push(byte);
+        }
+        previous = byte;
+    }
+    out
 }
 
 /// A reading, or the summary of a span, as the edge writes it in a line. Numbers keep their digits.
@@ -90,12 +124,22 @@ pub(crate) fn value_line(row: &Row) -> String {
     row.get("value").or(row.get("last")).map(|value| text(value)).unwrap_or_default() + "\n"
 }
 
+/// Returns a member of a row as the edge writes it in CSV, so that no text becomes a formula in a spreadsheet.
+fn csv_cell(column: &str, value: &RawValue) -> String {
+    match serde_json::from_str::<String>(value.get()) {
+        Ok(text) if column == "value" => csv_text(&text),
+        Ok(text) => csv_name(&text),
+        Err(_) => value.get().to_owned(),
+    }
+}
+
 /// Returns rows as CSV with these columns.
 pub(crate) fn csv_lines(columns: &[&str], rows: &[Row]) -> Result<Vec<u8>, DataError> {
     let mut table = csv::Writer::from_writer(Vec::new());
     for row in rows {
-        let cells =
-            columns.iter().map(|column| row.get(*column).map_or_else(String::new, |value| text(value)));
+        let cells = columns
+            .iter()
+            .map(|column| row.get(*column).map_or_else(String::new, |value| csv_cell(column, value)));
         table.write_record(cells).map_err(|error| DataError::Print(error.into()))?;
     }
     table.into_inner().map_err(|error| DataError::Print(error.into_error()))
@@ -206,6 +250,25 @@ mod tests {
 }
 "#;
         assert_eq!(String::from_utf8(indented(document.as_bytes())).unwrap(), expected);
+    }
+
+    #[test]
+    fn no_text_becomes_a_formula_in_csv() {
+        let rows = [
+            row(r#"{"path":"=a","name":"@b","value":"=1+1","unit":"+c"}"#),
+            row(r#"{"path":"a/b","name":"5","value":-1.50}"#),
+            row(r#"{"path":"a/b","value":"007"}"#),
+        ];
+        let table = csv_lines(&["path", "name", "value", "unit"], &rows).unwrap();
+        let expected = format!("'=a,'@b,'=1+1,'+c\na/b,5,-1.50,\na/b,,{},\n", csv_text("007"));
+        assert_eq!(String::from_utf8(table).unwrap(), expected);
+    }
+
+    #[test]
+    fn no_control_character_reaches_a_terminal() {
+        let shown = for_terminal(0, "\u{1b}[2J\u{9b}2J\rß°\t\r\n".as_bytes());
+        assert_eq!(String::from_utf8(shown).unwrap(), "\\u{1b}[2J\\u{9b}2J\\rß°\t\r\n");
+        assert_eq!(for_terminal(0xC2, b"\x9b2J"), b"\\u{9b}2J");
     }
 
     #[test]
