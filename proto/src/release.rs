@@ -1,7 +1,8 @@
 //! The release, and the features that older releases lack.
 //!
-//! Every addition to log entries, records or the directory has a name here, a [`Feature`]. Members report the features
-//! that they know. The cluster uses a feature when all members know it, and from then on accepts only members that do.
+//! Every addition to log entries, records or the directory has a name here: a [`Feature`] up to release 0.3.0, a
+//! [`LaterFeature`] after it. Members report the features that they know.
+//! The cluster uses a feature when all members know it, and from then on accepts only members that do.
 //! Until then nothing is written that an older release would drop or stop at, so a cluster can run two releases for any
 //! time, and go back.
 //!
@@ -49,7 +50,7 @@ pub enum Feature {
 }
 
 impl Feature {
-    /// All features of this release.
+    /// All features up to release 0.3.0.
     pub const ALL: [Feature; 13] = [
         Feature::Placement,
         Feature::KeysGroup,
@@ -108,6 +109,51 @@ impl Feature {
     }
 }
 
+/// A feature of release 0.4.0 or later. New features go here, because [`Feature`] is exhaustive and cannot grow.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub enum LaterFeature {
+    /// Forwarded instances keep the times of their readings and record their arrival: the marks of
+    /// [`banyan_model::forwarded`] in `store_notify`.
+    ForwardedTimes,
+}
+
+impl LaterFeature {
+    /// All features after release 0.3.0.
+    pub const ALL: &[LaterFeature] = &[LaterFeature::ForwardedTimes];
+
+    /// Returns the name under which the feature is stored, sent and shown.
+    pub fn name(self) -> &'static str {
+        match self {
+            LaterFeature::ForwardedTimes => "forwarded-times",
+        }
+    }
+
+    /// Returns the first release that knows the feature.
+    pub fn release(self) -> &'static str {
+        match self {
+            LaterFeature::ForwardedTimes => "0.4.0",
+        }
+    }
+
+    /// True if the feature is in the list.
+    pub fn is_in(self, features: &[v1::Feature]) -> bool {
+        has(features, self.name())
+    }
+}
+
+impl From<LaterFeature> for v1::Feature {
+    fn from(feature: LaterFeature) -> v1::Feature {
+        v1::Feature { name: feature.name().to_owned(), release: feature.release().to_owned() }
+    }
+}
+
+/// Returns all features of this release.
+fn known() -> impl Iterator<Item = v1::Feature> {
+    let later = LaterFeature::ALL.iter().copied().map(v1::Feature::from);
+    Feature::ALL.into_iter().map(v1::Feature::from).chain(later)
+}
+
 /// True if a feature of this name is in the list.
 pub fn has(features: &[v1::Feature], name: &str) -> bool {
     features.iter().any(|feature| feature.name == name)
@@ -148,10 +194,7 @@ impl Release {
         if let Some(next) = next::release() {
             return next;
         }
-        Release {
-            version: env!("CARGO_PKG_VERSION").to_owned(),
-            features: Feature::ALL.into_iter().map(Into::into).collect(),
-        }
+        Release { version: env!("CARGO_PKG_VERSION").to_owned(), features: known().collect() }
     }
 
     /// True if the release knows a feature of this name.
@@ -202,9 +245,10 @@ mod tests {
 
     #[test]
     fn no_two_features_have_one_name() {
-        let mut names = Feature::ALL.map(Feature::name).to_vec();
+        let mut names: Vec<String> =
+            Release::this().features.into_iter().map(|feature| feature.name).collect();
         names.sort_unstable();
         names.dedup();
-        assert_eq!(names.len(), Feature::ALL.len());
+        assert_eq!(names.len(), Feature::ALL.len() + LaterFeature::ALL.len());
     }
 }

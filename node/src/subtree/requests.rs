@@ -11,5 +11,6 @@ mod actor;
 mod aggregation;
 mod discover;
 mod explain;
+mod readings;
 
 pub use explain::Explanation;

@@ -5,7 +5,7 @@
 //! `next` writes the field only if the group's log says that `tomorrow` is in use; `hasty` writes it at once, like a
 //! release that does not check.
 
-use super::{Feature, Release};
+use super::{Release, known};
 use crate::v1;
 use bytes::{Bytes, BytesMut};
 use std::sync::OnceLock;
@@ -42,7 +42,7 @@ fn pretence() -> Option<Pretence> {
 pub(super) fn release() -> Option<Release> {
     pretence().map(|_| {
         let tomorrow = v1::Feature { name: TOMORROW.to_owned(), release: VERSION.to_owned() };
-        let features = Feature::ALL.into_iter().map(Into::into).chain([tomorrow]);
+        let features = known().chain([tomorrow]);
         Release { version: VERSION.to_owned(), features: features.collect() }
     })
 }

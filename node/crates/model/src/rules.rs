@@ -10,6 +10,7 @@ pub mod deferred;
 pub mod dependent;
 pub mod execute;
 pub mod filter;
+pub mod forwarded;
 pub mod group;
 pub mod holds;
 pub mod index;

@@ -2,6 +2,8 @@
 
 use super::*;
 use banyan_codec::{Format, encode_representation, notify_body};
+use banyan_model::readings::{MeasuredSpan, ReadingsQuery, ReadingsRequest};
+use banyan_proto::release::Release;
 
 const COPY: &str = "/containers/copy/contentInstances";
 
@@ -82,4 +84,45 @@ async fn a_notify_whose_answer_was_lost_is_stored_once() {
         assert_eq!(stored.status, StatusCode::Ok);
     }
     assert_eq!(kept(&node).await.len(), 2);
+}
+
+/// Returns a notify with one instance that was created at 9,000 ms.
+fn forwarded(text: &'static str, search_strings: &[&str]) -> RequestPrimitive {
+    let Body::Representation(mut instance) = create_instance("c", text).body else { panic!("no instance") };
+    instance.set("creationTime", Value::Datetime(Timestamp(9_000)));
+    instance.set("searchStrings", Value::List(search_strings.iter().map(|&text| text.to_owned()).collect()));
+    let document = banyan_codec::NotifyContent::Document(encode_representation(Format::Json, &instance));
+    request(
+        Method::Notify,
+        COPY,
+        Body::Message(notify_body(Format::Json, StatusCode::Ok, document, "/m2m/s")),
+    )
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn forwarded_readings_keep_their_times() {
+    const LABEL: &str = "measured:1970-01-01T00:00:05Z/1970-01-01T00:00:05Z";
+    let node = Node::leading(1, |_, _| {}).await;
+    node.create_container("copy").await;
+    node.shard_of(COPY).group().enable(Release::this().features).await.unwrap();
+    assert_eq!(node.ask(&create_instance("copy", "0")).await.status, StatusCode::Created);
+    for (text, search_strings, expected) in [
+        ("1", &["kept", LABEL][..], 5_000),
+        // Senders that know no spans.
+        ("2", &[], 9_000),
+        (r#"{"time":"1969-12-31T23:59:59Z","v":3}"#, &[], -1_000),
+        // Spans that do not match the content.
+        (r#"{"time":"1969-12-31T23:59:58Z","v":4}"#, &[LABEL], -2_000),
+        ("5", &["measured:1970-01-01T00:00:04Z/1970-01-01T00:00:05Z"], 9_000),
+    ] {
+        assert_eq!(node.ask(&forwarded(text, search_strings)).await.status, StatusCode::Ok);
+        let readings = Some(ReadingsRequest::Read(ReadingsQuery::default()));
+        let read = RequestPrimitive { readings, ..retrieve("/containers/copy/readings") };
+        let Body::Readings(page) = node.ask(&read).await.body else { panic!("no page") };
+        let stored = page.instances.iter().find(|instance| instance.content.bytes == text).unwrap();
+        assert_eq!(stored.span, Some(MeasuredSpan::at(Timestamp(expected))), "{text}");
+        let instance = representation(node.ask(&retrieve(&format!("{COPY}/latest"))).await);
+        let kept = search_strings.iter().filter(|text| **text == "kept").map(|&text| text.to_owned());
+        assert_eq!(instance.get("searchStrings"), Some(&Value::List(kept.collect())), "{text}");
+    }
 }

@@ -1,6 +1,9 @@
 //! A write, from the actor's mailbox to the log.
 
-use super::authorise::{self, CheckOutcome, Leases, Verdict};
+use super::{
+    authorise::{self, CheckOutcome, Leases, Verdict},
+    readings,
+};
 use crate::subtree::{
     ShardError, Source,
     handle::{Inner, outcome_of},
@@ -12,8 +15,6 @@ use banyan_model::{
     StatusCode, SubtreeRoot, apply,
     group::VerifiedMembers,
     path::Slot,
-    repetition,
-    tree::Tree,
     validate::{self, Policy},
 };
 use banyan_proto::{convert, release::Feature};
@@ -126,6 +127,7 @@ impl Job {
             Ok(Decision::Answer(response)) => reply.answer(Ok(convert::response_into_bytes(response))),
             Ok(Decision::Elsewhere) => reply.answer(Err(ShardError::NotLeader { leader: None })),
             Ok(Decision::Propose(mut command)) => {
+                readings::mark_forwarded(shard, &mut command);
                 reply.proposed = true;
                 Step::since(trace, "decide", arrived);
                 let mut step = Step::of(trace, Kind::Own, "commit");
@@ -258,6 +260,7 @@ fn decide(
             CheckOutcome::Missing(path) => return Ok(Decision::Missing(path, Box::new(request))),
         }
     }
+    // The desk has rejected requests that depend on the feature; these are ordinary creates of a contentInstance.
     if request.readings.is_some() && !shard.group.uses(Feature::Readings) {
         request.readings = None;
     }
@@ -270,25 +273,11 @@ fn decide(
                 command.operation.order_instances(command.at);
             }
             command.operation = shard.with_members_named(command.operation);
-            match repeated(shard, view, &command.operation)? {
+            match readings::repeated(shard, view, &mut command.operation)? {
                 Some(response) => Decision::Answer(response),
                 None => Decision::Propose(command),
             }
         }
         Err(refusal) => Decision::Answer(refusal.into()),
     })
-}
-
-/// Returns the answer to readings that are stored already; they need no entry in the log. Those whose first entry is still on
-/// its way are recognised when theirs is applied.
-fn repeated(
-    shard: &Inner,
-    view: &View<'_>,
-    operation: &Operation,
-) -> Result<Option<ResponsePrimitive>, ViewError> {
-    let Operation::CreateInstance { container, representation, readings: Some(readings), .. } = operation
-    else {
-        return Ok(None);
-    };
-    repetition::answer(&Tree::new(view, &shard.scl), container, representation, *readings)
 }

@@ -532,6 +532,11 @@ fn operations() -> Vec<(&'static str, Operation)> {
                 instances: vec![instance_as_sent(), instance_as_sent()],
             },
         ),
+        ("store_notify_forwarded", {
+            let mut instance = instance_as_sent();
+            banyan_model::forwarded::mark(&mut instance, Some(SPAN));
+            Operation::StoreNotify { container: path(), instances: vec![instance] }
+        }),
         (
             "update",
             Operation::Update { path: path(), representation: representation(), conditions: conditions() },

@@ -3,17 +3,17 @@
 
 use super::{
     Answer,
-    creation_time::creation_time,
+    creation_time::{arrival_time, creation_time},
     instances::{self, Limits},
     measured, name,
     subscription::{self, ResourceChange, event},
     writer::{INSTANCES, Writer, conflict},
 };
 use crate::{
-    Body, Path, Refusal, Representation, ResourceType, StatusCode, Timestamp, TreeView, Value,
+    Body, Path, Refusal, Representation, ResourceType, StatusCode, Timestamp, TreeView, Value, forwarded,
     key::Key,
     onem2m::{event::EventKind, extra, view},
-    readings::NewReadings,
+    readings::{MeasuredSpan, NewReadings},
     record::{Instance, Record, instance_id, instance_sequence},
     repetition, represent,
 };
@@ -104,13 +104,20 @@ pub(super) fn add<V: TreeView>(
     if content_types.is_empty() {
         content_types.extend(content.content_type.clone());
     }
-    let span = readings.and_then(|readings| readings.span);
     let created = creation_time(writer, container, &state, representation, sent_time)?;
+    let (span, arrived) = if forwarded::is_marked(representation) {
+        // Readings at the creationTime need no span, which spares the container its order of measurement.
+        let span = forwarded::span(representation).filter(|span| *span != MeasuredSpan::at(created));
+        (span, arrival_time(writer.at, &state, created))
+    } else {
+        (readings.and_then(|readings| readings.span), created)
+    };
+    let is_extra = |name: &str| name != extra::TYPE && !forwarded::MARKS.contains(&name);
     let instance = Instance {
         id,
         sequence,
         creation_time: created,
-        last_modified_time: created,
+        last_modified_time: arrived,
         delay_tolerance: representation.datetime("delayTolerance"),
         search_strings: list("searchStrings"),
         content_types,
@@ -119,7 +126,7 @@ pub(super) fn add<V: TreeView>(
         span,
         behind: measured::place(&mut state, span, created),
         is_retained: readings.is_some_and(|readings| readings.is_retained),
-        extras: extra::of(representation).filter(|(name, _)| *name != extra::TYPE).cloned().collect(),
+        extras: extra::of(representation).filter(|(name, _)| is_extra(name)).cloned().collect(),
     };
 
     let due_before = instances::due(writer, container, &state, &limits)?;
@@ -139,7 +146,7 @@ pub(super) fn add<V: TreeView>(
     if state.count == 1 {
         state.oldest = sequence;
     }
-    state.change(writer.at.max(created));
+    state.change(writer.at.max(arrived));
     instances::evict(writer, container, &mut state, &limits, usize::MAX)?;
     let due_after = instances::due(writer, container, &state, &limits)?;
     instances::rearm(writer, container, due_before, due_after);

@@ -44,3 +44,9 @@ pub(super) fn creation_time<V: TreeView>(
         }
     }
 }
+
+/// Returns the time at which a forwarded instance arrives: the creationTime that a new instance would get here. Watches
+/// resume by this time, because the creationTime of a forwarded instance can be earlier than their position.
+pub(super) fn arrival_time(now: Timestamp, state: &InstancesState, created: Timestamp) -> Timestamp {
+    now.max(created).max(Timestamp(state.last_modified_time.0.saturating_add(1)))
+}

@@ -21,7 +21,7 @@ use super::{
     writer::Writer,
 };
 use crate::{
-    Path, Refusal, Representation, ResponsePrimitive, StatusCode, TreeView, Value,
+    Path, Refusal, Representation, ResponsePrimitive, StatusCode, TreeView, Value, forwarded,
     record::{Instance, InstancesState, instance_sequence},
 };
 
@@ -71,7 +71,7 @@ fn name<'a>(id: &'a str, state: &InstancesState) -> InstanceName<'a> {
     }
 }
 
-/// Times are not compared, because they may have been adjusted.
+/// The creationTimes are not compared, because they may have been adjusted.
 fn is_same(stored_instance: &Instance, sent_instance: &Representation) -> bool {
     let list = |name| match sent_instance.get(name) {
         Some(Value::List(items)) => items.as_slice(),
@@ -79,4 +79,8 @@ fn is_same(stored_instance: &Instance, sent_instance: &Representation) -> bool {
     };
     matches!(sent_instance.get("content"), Some(Value::Content(content)) if stored_instance.content == *content)
         && stored_instance.search_strings == list("searchStrings")
+        && stored_instance
+            .span
+            .zip(forwarded::span(sent_instance))
+            .is_none_or(|(stored, sent)| stored == sent)
 }

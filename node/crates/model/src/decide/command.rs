@@ -64,7 +64,7 @@ pub enum Operation {
         /// The container's path.
         container: Path,
         /// Attributes of the instances in their order, with `id` and `creationTime` if an instance has them already, and
-        /// the mark of [`Operation::order_instances`].
+        /// the marks of [`Operation::order_instances`] and [`forwarded::mark`](crate::forwarded::mark).
         instances: Vec<Representation>,
     },
     /// Full UPDATE: RW attributes are replaced, absent optional ones removed (docs/standard/sources.md D-12).

@@ -1,4 +1,6 @@
 //! Instances in the order of their arrival, for observers (docs/decisions/0071).
+//!
+//! All times here are those of the arrival in this container. For a forwarded instance that is later than its creationTime.
 
 use super::readings::measured;
 use crate::{
@@ -6,7 +8,7 @@ use crate::{
     index::Term,
     key::{Key, Range},
     readings::MeasuredInstance,
-    record::Record,
+    record::{Instance, Record},
     tree::Tree,
 };
 use std::ops::ControlFlow;
@@ -21,7 +23,7 @@ const OCTETS_MAX: u64 = 256 << 10;
 /// Instances of a container in the order of their arrival.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ArrivalsPage {
-    /// The instances.
+    /// The instances, each with the time of its arrival as `creation_time`.
     pub instances: Vec<MeasuredInstance>,
     /// Sequences of those that later subscribers of MQTT get.
     pub retained: Vec<u64>,
@@ -32,7 +34,7 @@ pub struct ArrivalsPage {
 /// Instances with which an observer begins.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Beginning {
-    /// Those with a creationTime of this or later.
+    /// Those that arrived at this time or later.
     Since(Timestamp),
     /// The newest one that each container ever got, if it is there, has content and is retained.
     Retained,
@@ -73,13 +75,24 @@ pub fn arrivals<V: TreeView>(
         }
         octets += instance.content_size;
         page.retained.extend(instance.is_retained.then_some(instance.sequence));
-        page.instances.push(measured(instance));
+        page.instances.push(as_arrived(instance));
         ControlFlow::Continue(())
     })?;
     corrupt.map_or(Ok(Some(page)), Err)
 }
 
-/// Returns the creationTime of the first of the last `count` instances of a container; `None` if it has none.
+fn arrival_time(instance: &Instance) -> Timestamp {
+    instance.creation_time.max(instance.last_modified_time)
+}
+
+/// Returns an instance with the time of its arrival; its readings keep their times.
+fn as_arrived(instance: Instance) -> MeasuredInstance {
+    let arrived = arrival_time(&instance);
+    let span = if arrived == instance.creation_time { instance.span } else { Some(instance.measured()) };
+    MeasuredInstance { creation_time: arrived, span, ..measured(instance) }
+}
+
+/// Returns the arrival time of the first of the last `count` instances of a container; `None` if it has none.
 ///
 /// # Errors
 /// The state cannot be read.
@@ -94,7 +107,7 @@ pub fn time_of_last<V: TreeView>(
     let range = Range::instances(container, state.next.saturating_sub(count).max(state.oldest), state.next);
     view.scan(&range, false, &mut |key, record| {
         time = match record {
-            Record::Instance(instance) => Ok(Some(instance.creation_time)),
+            Record::Instance(instance) => Ok(Some(arrival_time(&instance))),
             _ => Err(view.corrupt(key)),
         };
         ControlFlow::Break(())
@@ -161,7 +174,7 @@ fn first_instance<V: TreeView>(
         Beginning::Since(since) => {
             let range = (state.oldest, state.next);
             let first =
-                tree.first_instance_not(container, range, |instance| instance.creation_time < since)?;
+                tree.first_instance_not(container, range, |instance| arrival_time(instance) < since)?;
             Ok((first < state.next).then_some(first))
         }
         Beginning::Retained => {

@@ -7,6 +7,7 @@ use super::{listing, members};
 use crate::{
     Path, Scl, TreeView,
     filter::FilterCriteria,
+    forwarded,
     key::Range,
     outbox::{NOTIFY_BYTES_MAX, NOTIFY_INSTANCES_MAX, Notification},
     record::{Instance, Record},
@@ -39,8 +40,9 @@ pub fn resolve_references<V: TreeView>(
         return Ok(notification);
     }
     let tree = Tree::new(view, scl);
-    let criteria = tree.resource(subscription)?;
-    let criteria = criteria.map(|found| FilterCriteria::of_subscription(&found.representation));
+    let stored = tree.resource(subscription)?.map(|found| found.representation);
+    let criteria = stored.as_ref().map(FilterCriteria::of_subscription);
+    let contact = stored.as_ref().and_then(|stored| stored.text("contact")).unwrap_or_default();
     match (notification, criteria) {
         (Notification::Collection, Some(criteria)) => collection(&tree, &watched, &criteria),
         (Notification::Collection, None) => Ok(Notification::Bare),
@@ -50,12 +52,16 @@ pub fn resolve_references<V: TreeView>(
             for sequence in sequences {
                 existing.extend(tree.instance(&container, sequence)?);
             }
-            if existing.is_empty() { Ok(void()) } else { instances(&tree, &container, &existing, &criteria) }
+            if existing.is_empty() {
+                Ok(void())
+            } else {
+                instances(&tree, &container, existing, &criteria, contact)
+            }
         }
         (Notification::Present { up_to }, Some(criteria)) => {
             let container = watched.parent().unwrap_or_default();
             let present = present(&tree, &container, up_to, &criteria)?;
-            instances(&tree, &container, &present, &criteria)
+            instances(&tree, &container, present, &criteria, contact)
         }
         _ => Ok(void()),
     }
@@ -84,12 +90,14 @@ fn collection<V: TreeView>(
 fn instances<V: TreeView>(
     tree: &Tree<'_, V>,
     container: &Path,
-    listed_instances: &[Instance],
+    listed_instances: Vec<Instance>,
     criteria: &FilterCriteria,
+    contact: &str,
 ) -> Result<Notification, V::Error> {
     let Some(state) = tree.instances(container)? else { return Ok(void()) };
-    let representation =
-        represent::instances(tree.scl, container, &state, listed_instances, !criteria.meta_data_only);
+    let sent: Vec<Instance> =
+        listed_instances.into_iter().map(|instance| forwarded::for_contact(instance, contact)).collect();
+    let representation = represent::instances(tree.scl, container, &state, &sent, !criteria.meta_data_only);
     Ok(Notification::Representation(representation))
 }
 

@@ -10,6 +10,7 @@ pub use crate::record::{Message, Notification, OutboxEntry};
 use crate::{
     Body, Path, RequestId, Scl, StatusCode, Timestamp, Value,
     channel::octets,
+    forwarded,
     primitive::NotifyMedia,
     record::{Instance, InstancesState},
     represent,
@@ -190,6 +191,8 @@ pub fn next_notify(scl: &Scl, entries: &[OutboxEntry]) -> Option<Notify> {
                 notify.hops = notify.hops.max(hops);
                 together.push(instance);
             }
+            let sent = |instance: &Instance| forwarded::for_contact(instance.clone(), contact);
+            let together: Vec<Instance> = together.into_iter().map(sent).collect();
             notify.body = Body::Representation(of_instances(scl, &container, &together, with_content));
         }
     }
@@ -233,11 +236,10 @@ pub fn is_void(entry: &OutboxEntry) -> bool {
 }
 
 /// Builds contentInstances with these instances. creationTime is left out, because the queue does not record it.
-fn of_instances(scl: &Scl, container: &Path, together: &[&Instance], with_content: bool) -> Representation {
+fn of_instances(scl: &Scl, container: &Path, together: &[Instance], with_content: bool) -> Representation {
     let newest = together.last().map(|instance| instance.last_modified_time).unwrap_or_default();
     let state = InstancesState { last_modified_time: newest, ..InstancesState::default() };
-    let mut representation =
-        represent::instances(scl, container, &state, together.iter().copied(), with_content);
+    let mut representation = represent::instances(scl, container, &state, together, with_content);
     representation.remove("creationTime");
     representation
 }

@@ -1,16 +1,24 @@
 //! Readings that are sent again: devices repeat what was not confirmed in time.
 //!
 //! An instance that repeats one has the same content and the same times, so it is late. Only late instances are looked up.
+//!
+//! A batch is no repetition once a later batch has replaced one of its readings. Deciding that needs the names in the contents,
+//! so the leader does it with [`newest`] and [`overlapping`], and proposes such a batch without `once`.
 
 use crate::{
-    Path, Representation, ResponsePrimitive, StatusCode, TreeView, Value, late,
+    Path, Representation, ResponsePrimitive, StatusCode, Timestamp, TreeView, Value,
+    key::Range,
+    late,
     readings::{MeasuredSpan, NewReadings},
-    record::{Instance, InstancesState},
+    record::{Instance, InstancesState, Record},
     represent,
     tree::Tree,
     value::Content,
 };
 use std::ops::ControlFlow;
+
+/// Maximum number of index entries and instances that [`overlapping`] visits.
+const VISITED_MAX: usize = 10_000;
 
 /// Returns the answer to a CREATE that repeats a stored instance, if it must not be stored again.
 pub fn answer<V: TreeView>(
@@ -29,24 +37,136 @@ pub fn answer<V: TreeView>(
     Ok(stored.map(|stored| represent::stored_instance(tree.scl, container, &stored, StatusCode::Ok, false)))
 }
 
-/// Returns the instance with this content and these times.
+/// Returns the first instance with this content and these times.
 fn stored<V: TreeView>(
     tree: &Tree<'_, V>,
     container: &Path,
     span: MeasuredSpan,
     content: &Content,
 ) -> Result<Option<Instance>, V::Error> {
-    let Some(state) = tree.instances(container)? else { return Ok(None) };
-    if state.newest_reading.is_none_or(|newest| newest < span.first) {
-        return Ok(None);
+    let Some(state) = state_reaching(tree, container, span)? else { return Ok(None) };
+    match on_time(tree, container, &state, span)?.filter(|instance| is_same(instance, span, content)) {
+        Some(on_time) => Ok(Some(on_time)),
+        None => same_late(tree, container, span, content, false),
     }
-    let is_same = |instance: &Instance| instance.span == Some(span) && instance.content == *content;
-    if let Some(on_time) = on_time(tree, container, &state, span)?.filter(is_same) {
-        return Ok(Some(on_time));
+}
+
+/// Returns the newest instance with this content and these times.
+///
+/// # Errors
+/// The state cannot be read.
+pub fn newest<V: TreeView>(
+    tree: &Tree<'_, V>,
+    container: &Path,
+    span: MeasuredSpan,
+    content: &Content,
+) -> Result<Option<Instance>, V::Error> {
+    let Some(state) = state_reaching(tree, container, span)? else { return Ok(None) };
+    match same_late(tree, container, span, content, true)? {
+        Some(late) => Ok(Some(late)),
+        None => {
+            Ok(on_time(tree, container, &state, span)?.filter(|instance| is_same(instance, span, content)))
+        }
     }
+}
+
+/// Returns the instances that arrived after `original` and whose spans overlap its span. Returns `None` if they are too many to
+/// search, or have more than `bytes_max` bytes of content.
+///
+/// # Errors
+/// The state cannot be read.
+pub fn overlapping<V: TreeView>(
+    tree: &Tree<'_, V>,
+    container: &Path,
+    original: &Instance,
+    bytes_max: u64,
+) -> Result<Option<Vec<Instance>>, V::Error> {
+    let Some(sequences) = overlapping_sequences(tree, container, original)? else { return Ok(None) };
+    let mut instances = Vec::new();
+    let mut bytes = 0_u64;
+    for sequence in sequences {
+        let Some(instance) = tree.instance(container, sequence)? else { continue };
+        bytes = bytes.saturating_add(instance.content_size);
+        if bytes > bytes_max {
+            return Ok(None);
+        }
+        instances.push(instance);
+    }
+    Ok(Some(instances))
+}
+
+fn overlapping_sequences<V: TreeView>(
+    tree: &Tree<'_, V>,
+    container: &Path,
+    original: &Instance,
+) -> Result<Option<Vec<u64>>, V::Error> {
+    let mut sequences = Vec::new();
+    let state = tree.instances(container)?.filter(|state| original.sequence + 1 < state.next);
+    let Some(state) = state else { return Ok(Some(sequences)) };
+    let span = original.measured();
+    let mut visited = 0;
+    let mut corrupt = None;
+    for group in state.late.iter() {
+        let from = Timestamp(span.first.0.saturating_sub_unsigned(group.length_max()));
+        let range = Range::late(container, group, from, Timestamp(span.last.0.saturating_add(1)));
+        tree.view.scan(&range, false, &mut |key, record| {
+            let Some(late) = late::read(key, &record) else {
+                corrupt = Some(tree.view.corrupt(key));
+                return ControlFlow::Break(());
+            };
+            if late.sequence > original.sequence && late.span.last >= span.first {
+                sequences.push(late.sequence);
+            }
+            visited += 1;
+            if visited > VISITED_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        })?;
+    }
+    // A later instance that is on time begins after the newest reading, so it can overlap only a span that reaches beyond that.
+    if original.newest_reading() < span.last {
+        let range = Range::instances(container, original.sequence + 1, state.next);
+        tree.view.scan(&range, false, &mut |key, record| {
+            let Record::Instance(instance) = record else {
+                corrupt = Some(tree.view.corrupt(key));
+                return ControlFlow::Break(());
+            };
+            if instance.behind.is_none() {
+                if instance.measured().first > span.last {
+                    return ControlFlow::Break(());
+                }
+                sequences.push(instance.sequence);
+            }
+            visited += 1;
+            if visited > VISITED_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        })?;
+    }
+    corrupt.map_or(Ok((visited <= VISITED_MAX).then_some(sequences)), Err)
+}
+
+/// Returns the state of a container, unless all its readings are older than the span.
+fn state_reaching<V: TreeView>(
+    tree: &Tree<'_, V>,
+    container: &Path,
+    span: MeasuredSpan,
+) -> Result<Option<InstancesState>, V::Error> {
+    let state = tree.instances(container)?;
+    Ok(state.filter(|state| state.newest_reading.is_some_and(|newest| newest >= span.first)))
+}
+
+fn is_same(instance: &Instance, span: MeasuredSpan, content: &Content) -> bool {
+    instance.span == Some(span) && instance.content == *content
+}
+
+/// Returns the first late instance with this content and these times, or the last one if `is_reverse`.
+fn same_late<V: TreeView>(
+    tree: &Tree<'_, V>,
+    container: &Path,
+    span: MeasuredSpan,
+    content: &Content,
+    is_reverse: bool,
+) -> Result<Option<Instance>, V::Error> {
     let mut similar = Vec::new();
     let mut corrupt = None;
-    tree.view.scan(&late::similar(container, span, content), false, &mut |key, record| {
+    tree.view.scan(&late::similar(container, span, content), is_reverse, &mut |key, record| {
         match late::read(key, &record) {
             Some(instance) => similar.push(instance.sequence),
             None => corrupt = Some(tree.view.corrupt(key)),
@@ -57,7 +177,8 @@ fn stored<V: TreeView>(
         return Err(corrupt);
     }
     for sequence in similar {
-        if let Some(instance) = tree.instance(container, sequence)?.filter(is_same) {
+        let instance = tree.instance(container, sequence)?;
+        if let Some(instance) = instance.filter(|instance| is_same(instance, span, content)) {
             return Ok(Some(instance));
         }
     }

@@ -15,6 +15,8 @@ use banyan_model::{
         MeasuredSpan, NewReadings, ReadingsOrder, ReadingsPage, ReadingsPlace, ReadingsQuery, ReadingsRequest,
     },
     record::{Instance, instance_id},
+    repetition,
+    tree::Tree,
 };
 use proptest::prelude::*;
 use std::{cell::Cell, cmp::Reverse, collections::BTreeSet};
@@ -227,6 +229,34 @@ proptest! {
         prop_assert_eq!(shard.late_keys(), expected.collect::<BTreeSet<Key>>());
         shard.apply(support::delete(CONTAINER));
         prop_assert_eq!(shard.late_keys(), BTreeSet::new());
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 200, ..ProptestConfig::default() })]
+
+    #[test]
+    fn overlapping_instances_are_what_comparing_all_gives(steps in steps()) {
+        let mut shard = container();
+        for step in &steps {
+            shard.carry_out(step);
+        }
+        let container = path(CONTAINER);
+        let kept = shard.kept(&container);
+        let tree = Tree::new(&shard.memory, &shard.scl);
+        for original in &kept {
+            let Some(span) = original.span else { continue };
+            let is_same = |one: &&Instance| one.span == original.span && one.content == original.content;
+            let newest = repetition::newest(&tree, &container, span, &original.content).unwrap();
+            prop_assert_eq!(newest.as_ref(), kept.iter().rfind(is_same));
+
+            let found = repetition::overlapping(&tree, &container, original, u64::MAX).unwrap().unwrap();
+            let overlaps = |one: &&Instance| {
+                one.sequence > original.sequence && one.measured().first <= span.last && one.measured().last >= span.first
+            };
+            let expected: BTreeSet<u64> = kept.iter().filter(overlaps).map(|one| one.sequence).collect();
+            prop_assert_eq!(found.iter().map(|one| one.sequence).collect::<BTreeSet<u64>>(), expected);
+        }
     }
 }
 

@@ -2,7 +2,11 @@
 
 use crate::support::{Shard, create, delete, instance, path, status};
 use banyan_model::{
-    Content, Operation, Representation, RequestId, ResourceType, StatusCode, Timestamp, Value,
+    Body, Content, Operation, Representation, RequestId, ResourceType, StatusCode, Timestamp, Value,
+    forwarded,
+    outbox::{Message, next_notify},
+    query::{self, Beginning},
+    readings::MeasuredSpan,
     value::ContentForm,
 };
 
@@ -194,4 +198,68 @@ fn under_one_request_id_it_is_done_once() {
     let again = shard.apply_as(id, notify("=1"));
     assert!(again.replayed.is_some());
     assert_eq!(kept(&shard), ["ci1@1000=1"]);
+}
+
+/// Applies a notify as leaders write it once all members know `forwarded-times`.
+fn forward(shard: &mut Shard, text: &str, span: Option<MeasuredSpan>) {
+    let mut instance = carried(text);
+    forwarded::mark(&mut instance, span);
+    ordered(shard, Operation::StoreNotify { container: path(CONTAINER), instances: vec![instance] });
+}
+
+#[test]
+fn a_watch_resumes_with_forwarded_instances_that_are_older_than_its_position() {
+    let mut shard = shard(&[]);
+    shard.at.0 = 2_000;
+    forward(&mut shard, "a@900=1", None);
+    shard.at.0 = 3_000;
+    forward(&mut shard, "b@910=2", Some(MeasuredSpan::at(Timestamp(910))));
+    forward(&mut shard, "c@920=3", None);
+    assert_eq!(kept(&shard), ["a@900=1", "b@910=2", "c@920=3"]);
+    assert!(shard.kept(&path(CONTAINER)).iter().all(|one| one.span.is_none() && one.extras.is_empty()));
+
+    let container = path(CONTAINER);
+    let since = Beginning::Since(Timestamp(2_500));
+    let found = query::containers_with(&shard.memory, &shard.scl, &container, since, None).unwrap();
+    assert_eq!(found.containers, [(container.clone(), 2)]);
+    let page = query::arrivals(&shard.memory, &shard.scl, &container, 2).unwrap().unwrap();
+    let times: Vec<_> = page.instances.iter().map(|one| (one.creation_time.0, one.first().0)).collect();
+    assert_eq!(times, [(3_000, 910), (3_001, 920)], "arrival and measurement");
+}
+
+#[test]
+fn only_a_container_is_sent_the_times_of_readings() {
+    let span = MeasuredSpan { first: Timestamp(100), last: Timestamp(250) };
+    for (contact, expected) in
+        [("http://nscl/m2m/containers/d/contentInstances", Some(span)), ("http://application/inbox", None)]
+    {
+        // The first notify refers to stored instances, later ones have copies.
+        for is_first in [true, false] {
+            let mut shard = shard(&[]);
+            let subscription = format!("{CONTAINER}/contentInstances/subscriptions/s");
+            let mut subscribe = create(&subscription, ResourceType::Subscription, &[]);
+            if let Operation::Create { representation, .. } = &mut subscribe {
+                representation.set("contact", Value::Text(contact.to_owned()));
+            }
+            if is_first {
+                forward(&mut shard, "a@900=1", Some(span));
+            }
+            shard.apply(subscribe);
+            if !is_first {
+                forward(&mut shard, "a@900=1", Some(span));
+            }
+            let mut entry = shard.queue(&path(&subscription)).pop().unwrap();
+            let Message::Notify { notification, .. } = &mut entry.message else { panic!("no notify") };
+            *notification =
+                query::resolve_references(&shard.memory, &shard.scl, &entry.queue, notification.clone())
+                    .unwrap();
+            let Body::Representation(sent) = next_notify(&shard.scl, &[entry]).unwrap().body else {
+                panic!()
+            };
+            let Some(Value::Struct(all)) = sent.get("contentInstanceCollection") else { panic!("{sent:?}") };
+            let Some(Value::Resource(mut instance)) = all.get("contentInstance").cloned() else { panic!() };
+            assert_eq!(forwarded::take_span(&mut instance), expected, "{contact}, first: {is_first}");
+            assert_eq!(instance.get("searchStrings"), Some(&Value::List(Vec::new())));
+        }
+    }
 }

@@ -1,0 +1,120 @@
+//! Decisions of the leader that depend on the readings in a content. `apply` never parses content, so the log entry carries the
+//! result.
+
+use crate::subtree::{
+    handle::Inner,
+    state::view::{View, ViewError},
+};
+use banyan_codec::readings::{Arrival, NewBatch, Reading, stored};
+use banyan_model::{
+    Command, Content, Operation, Representation, ResponsePrimitive, StatusCode, Timestamp, Value, forwarded,
+    readings::MeasuredSpan, record::Instance, repetition, represent, tree::Tree,
+};
+use banyan_proto::release::LaterFeature;
+use std::{collections::BTreeMap, sync::Arc};
+
+/// Bytes of later batches that are parsed for each byte of a repeated one, and the bounds of their sum. A repetition that is
+/// overlapped by more is stored again, which gives the same readings.
+const COMPARED_PER_BYTE: u64 = 32;
+const COMPARED_BYTES_MIN: u64 = 64 << 10;
+const COMPARED_BYTES_MAX: u64 = 4 << 20;
+
+/// Milliseconds by which a forwarded reading may be ahead of the clock, like any other.
+const AHEAD_MAX_MS: i64 = 86_400_000;
+
+/// Returns the response to a batch that is stored already and still counts; it needs no log entry. If a later batch has replaced
+/// one of its readings, the operation is changed so that it stores the batch again. A batch whose first entry is still on its
+/// way is recognized by `apply`.
+pub(super) fn repeated(
+    shard: &Inner,
+    view: &View<'_>,
+    operation: &mut Operation,
+) -> Result<Option<ResponsePrimitive>, ViewError> {
+    let Operation::CreateInstance { container, representation, readings: Some(readings), .. } = operation
+    else {
+        return Ok(None);
+    };
+    let (Some(Value::Content(content)), Some(span), true) =
+        (representation.get("content"), readings.span, readings.once)
+    else {
+        return Ok(None);
+    };
+    let tree = Tree::new(view, &shard.scl);
+    let Some(original) = repetition::newest(&tree, container, span, content)? else { return Ok(None) };
+    let bytes_max = original.content_size.saturating_mul(COMPARED_PER_BYTE);
+    let bytes_max = bytes_max.clamp(COMPARED_BYTES_MIN, COMPARED_BYTES_MAX);
+    let later = repetition::overlapping(&tree, container, &original, bytes_max)?;
+    if later.is_none_or(|later| is_replaced(&original, &later)) {
+        readings.once = false;
+        return Ok(None);
+    }
+    Ok(Some(represent::stored_instance(&shard.scl, container, &original, StatusCode::Ok, false)))
+}
+
+/// Returns true if one of the later instances has other readings than `original` for the same time and name.
+fn is_replaced(original: &Instance, later: &[Instance]) -> bool {
+    if later.is_empty() {
+        return false;
+    }
+    let own = by_time_and_name(original);
+    let mut others = later.iter().flat_map(by_time_and_name);
+    others.any(|(key, other)| own.get(&key).is_some_and(|own| *own != other))
+}
+
+fn by_time_and_name(instance: &Instance) -> BTreeMap<(Timestamp, Option<Arc<str>>), Vec<Reading>> {
+    let media_type = media_type(&instance.content, &instance.content_types);
+    let mut groups: BTreeMap<_, Vec<Reading>> = BTreeMap::new();
+    for reading in stored(media_type, &instance.content.bytes, instance.creation_time, instance.span) {
+        groups.entry((reading.time, reading.name.clone())).or_default().push(reading);
+    }
+    groups
+}
+
+/// Gives the instances of a notify the times that their readings have at the source.
+///
+/// Until the feature is in use, the notify is stored as release 0.3.0 stores it, and a searchString with these times stays in
+/// place. Rejecting it would stop all forwarding during an upgrade, and end subscriptions whose queues fill up.
+pub(super) fn mark_forwarded(shard: &Inner, command: &mut Command) {
+    let Operation::StoreNotify { instances, .. } = &mut command.operation else { return };
+    if !LaterFeature::ForwardedTimes.is_in(&shard.group.features()) {
+        return;
+    }
+    for instance in instances {
+        let claimed = forwarded::take_span(instance);
+        let span = forwarded_span(instance, claimed, command.at);
+        forwarded::mark(instance, span);
+    }
+}
+
+/// Returns the span that the sender claims if it matches the content. Otherwise the content and the creationTime decide, as for
+/// senders that know no spans.
+fn forwarded_span(
+    instance: &Representation,
+    claimed: Option<MeasuredSpan>,
+    now: Timestamp,
+) -> Option<MeasuredSpan> {
+    let Some(Value::Content(content)) = instance.get("content") else { return None };
+    let content_types = match instance.get("contentTypes") {
+        Some(Value::List(content_types)) => content_types.as_slice(),
+        _ => &[],
+    };
+    let media_type = media_type(content, content_types);
+    let created = instance.datetime("creationTime").map(|created| created.min(now));
+    let at = created.unwrap_or(now);
+    let matches_content = |span: &MeasuredSpan| {
+        let readings = stored(media_type, &content.bytes, at, Some(*span));
+        let ends = readings.first().zip(readings.last());
+        ends.is_some_and(|(first, last)| (first.time, last.time) == (span.first, span.last))
+    };
+    let claimed = claimed.filter(|span| span.last.0 <= now.0.saturating_add(AHEAD_MAX_MS));
+    claimed.filter(matches_content).or_else(|| {
+        let batch =
+            NewBatch::read(media_type, &content.bytes, Arrival { at, time: None, zone: None }).ok()?;
+        // The creationTime may be adjusted here, but readings without a time keep the original one.
+        batch.span.or(created.filter(|_| batch.count > 0).map(MeasuredSpan::at))
+    })
+}
+
+fn media_type<'a>(content: &'a Content, content_types: &'a [String]) -> Option<&'a str> {
+    content.content_type.as_ref().or(content_types.first()).map(String::as_str)
+}
