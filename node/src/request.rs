@@ -18,6 +18,7 @@ mod device_actions;
 mod discover;
 mod fan_out;
 mod fan_out_registry;
+mod features;
 mod gather;
 mod internal;
 mod members;
@@ -329,6 +330,9 @@ impl Desk {
             Err(elsewhere) => return answer(elsewhere),
         };
         let routed = RoutedRequest { subtree, request, id, shard, responsible, deadline, answer };
+        if let Some(response) = self.check_features(&routed) {
+            return (routed.answer)(response);
+        }
         if let Some(correlation) = routed.request.later().cloned() {
             return self.defer(routed, correlation);
         }

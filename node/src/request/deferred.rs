@@ -4,9 +4,7 @@
 //! about it. A repeated request is answered from that state without a log entry. A new request becomes an entry, and is
 //! answered as accepted once that is committed. Its target is neither read nor authorised before it is carried out.
 
-use super::{
-    Desk, Kind, RoutedRequest, busy, fan_out::delayed, parameter_changes::may_change_device, response_of,
-};
+use super::{Desk, Kind, RoutedRequest, fan_out::delayed, parameter_changes::may_change_device, response_of};
 use crate::clock;
 use banyan_model::{
     Body, Operation, Refusal, RequestId, RequestPrimitive, ResponsePrimitive, StatusCode, Timestamp, Value,
@@ -32,9 +30,6 @@ impl Desk {
         }
         let entity = request.requesting_entity.clone();
         let place = deferred::place(&entity, &correlation.id);
-        if request.onem2m.is_some() && !shard.group().uses(Feature::OneM2m) {
-            return answer(busy(self.inner.config.retry_after, "the shard is starting"));
-        }
         if request.purpose() == Some(Purpose::Result) {
             return answer(match shard.deferred(&place) {
                 Ok(known) => response_of(&state(known.filter(|known| known.entity == entity.0))),

@@ -1,22 +1,17 @@
 //! Requests of oneM2M: their names become a path, and from then on most go the way of any other request
 //! (docs/decisions/0080).
 
-use super::{Desk, Kind, RoutedRequest, busy, response_of};
+use super::{Desk, Kind, RoutedRequest, response_of};
 use banyan_model::{
     Method, Path, RequestPrimitive, ResponsePrimitive,
     onem2m::{address, filter::Filter},
     onem2m_request::Purpose,
     query::{self, Search},
 };
-use banyan_proto::release::Feature;
 
 impl Desk {
     /// Takes a request of oneM2M that is not deferred.
     pub(super) fn enter_onem2m(&self, routed: RoutedRequest) {
-        if !routed.shard.group().uses(Feature::OneM2m) {
-            // A new shard learns a moment after its first election what the cluster uses.
-            return (routed.answer)(busy(self.inner.config.retry_after, "the shard is starting"));
-        }
         if !self.inner.config.majority_reads {
             return self.resolve(routed);
         }

@@ -5,7 +5,7 @@ use banyan_model::{
     primitive::Correlation,
     readings::{MeasuredSpan, ReadingsOrder, ReadingsQuery, ReadingsRequest},
 };
-use banyan_proto::release::Feature;
+use banyan_proto::release::{Feature, Release};
 
 const ADDRESS: &str = "/containers/c/readings";
 
@@ -31,28 +31,83 @@ async fn leading() -> Node {
     node
 }
 
+/// Returns a request as MQTT makes it.
+fn message(span: Option<MeasuredSpan>, is_retained: bool) -> RequestPrimitive {
+    let readings = Some(ReadingsRequest::Store { span, once: true, is_retained });
+    RequestPrimitive { readings, ..create_instance("c", "1") }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn until_all_members_know_readings_their_address_is_unknown_and_no_time_is_stored() {
+async fn during_an_upgrade_a_request_that_needs_a_feature_is_rejected_with_the_reason() {
     let node = Node::leading(1, |_, _| {}).await;
     node.create_container("c").await;
-    let at_instances =
-        RequestPrimitive { target: path_of("/containers/c/contentInstances"), ..store(0, "1") };
-    assert_eq!(node.ask(&at_instances).await.status, StatusCode::Created);
-    assert_eq!(node.ask(&read()).await.status, StatusCode::ServiceUnavailable, "of a shard that is starting");
-    node.shard_of("/containers/c").group().enable(vec![Feature::Split.into()]).await.unwrap();
-    for request in [store(0, "1"), read()] {
-        assert_eq!(node.ask(&request).await.status, StatusCode::NotFound);
+    let onem2m = RequestPrimitive { onem2m: Some(Box::default()), ..retrieve("/containers/c") };
+    let timed = message(Some(MeasuredSpan::at(Timestamp(5))), false);
+    for request in [store(0, "1"), timed, message(None, true), onem2m] {
+        let answer = node.ask(&request).await;
+        assert_eq!(answer.status, StatusCode::ServiceUnavailable, "{request:?}");
+        assert!(answer.info.contains("upgrade") && answer.retry_after_ms.is_some(), "{answer:?}");
     }
-    node.shard_of("/containers/c").group().enable(vec![Feature::Readings.into()]).await.unwrap();
+    let ordinary = RequestPrimitive { target: path_of("/containers/c/contentInstances"), ..store(0, "1") };
+    for request in [ordinary, message(None, false)] {
+        assert_eq!(node.ask(&request).await.status, StatusCode::Created);
+    }
     let Body::Readings(page) = node.ask(&read()).await.body else { panic!("no page") };
-    assert_eq!(page.instances.iter().map(|instance| instance.span).collect::<Vec<_>>(), [None]);
+    assert_eq!(page.instances.iter().map(|instance| instance.span).collect::<Vec<_>>(), [None, None]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_shard_lets_writes_wait_until_its_log_has_the_features() {
+    let node = Node::leading(1, |_, _| {}).await;
+    node.create_container("c").await;
+    let features = Release::this().features;
+    node.views.send_modify(|view| {
+        let map = view.as_ref().unwrap().map.clone();
+        let state = v1::DirectoryState { features: features.clone(), ..Default::default() };
+        *view = Some(Arc::new(View { state, map }));
+    });
+    let requests = [store(0, "1"), message(None, true), create_instance("c", "1")];
+    for request in &requests {
+        let answer = node.send(request, new_id(), DEADLINE_MS).await.unwrap();
+        assert!(
+            matches!(answer, What::NotLeader(v1::NotLeader { leader, .. }) if leader == ME.0),
+            "{answer:?}"
+        );
+    }
+    node.shard_of("/containers/c").group().enable(features).await.unwrap();
+    for request in &requests {
+        assert_eq!(node.ask(request).await.status, StatusCode::Created);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_edge_that_does_not_know_readings_does_not_find_them() {
+    let node = leading().await;
     for mut request in [store(0, "1"), read()] {
         request.readings = None;
-        assert_eq!(
-            node.ask(&request).await.status,
-            StatusCode::NotFound,
-            "of an edge that does not know them"
-        );
+        assert_eq!(node.ask(&request).await.status, StatusCode::NotFound);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_batch_is_a_repetition_only_until_one_of_its_readings_is_replaced() {
+    let node = leading().await;
+    for (step, (text, expected)) in [
+        (r#"{"a":1,"b":1}"#, StatusCode::Created),
+        // Other names and equal values replace nothing.
+        (r#"{"c":2}"#, StatusCode::Created),
+        (r#"{"a":1}"#, StatusCode::Created),
+        (r#"{"a":1,"b":1}"#, StatusCode::Ok),
+        (r#"{"b":2}"#, StatusCode::Created),
+        (r#"{"a":1,"b":1}"#, StatusCode::Created),
+        (r#"{"a":1,"b":1}"#, StatusCode::Ok),
+        (r#"{"b":2}"#, StatusCode::Created),
+        (r#"{"c":2}"#, StatusCode::Ok),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        assert_eq!(node.ask(&store(100, text)).await.status, expected, "step {step}");
     }
 }
 

@@ -21,7 +21,6 @@ use banyan_model::{
     tree::Tree,
     validate,
 };
-use banyan_proto::release::Feature;
 use std::{sync::Arc, time::Instant};
 
 /// Leases that a request has waited for. The cache may have dropped them by the time the request continues.
@@ -86,13 +85,6 @@ pub(crate) fn judge(
         Ok(found) => found,
         Err(refusal) => return Ok(Verdict::Refused(refusal)),
     };
-    if matches!(admission.target, Target::Readings { .. }) && !shard.group.uses(Feature::Readings) {
-        // A new shard learns a moment after its first election what the cluster uses.
-        let is_new = shard.group.features().is_empty();
-        let starting = || Refusal::new(StatusCode::ServiceUnavailable, "the shard is starting");
-        // Older members cannot store what is sent there.
-        return Ok(Verdict::Refused(if is_new { starting() } else { Refusal::not_found() }));
-    }
     let admission = match opened(shard, view, admission, leases) {
         Ok(Ok(admission)) => admission,
         Ok(Err(refusal)) => return Ok(Verdict::Refused(refusal)),
