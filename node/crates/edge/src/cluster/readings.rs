@@ -7,9 +7,9 @@
 mod merge;
 mod selected;
 
-use super::{Forwarder, listing};
+use super::Forwarder;
 use banyan_binding::{
-    Handler,
+    FairPermit, Handler,
     handler::{LineStream, Lines, ListingError, SelectedLines, Selection},
 };
 use banyan_client::Client;
@@ -20,7 +20,7 @@ use banyan_model::{
 use futures_util::stream;
 use selected::Selected;
 use std::{mem, time::Duration};
-use tokio::{sync::OwnedSemaphorePermit, time::Instant};
+use tokio::time::Instant;
 use tracing::warn;
 
 /// Readings that are fetched page by page.
@@ -54,15 +54,12 @@ pub(super) async fn read(
     if source.selected.is_complete() {
         return Ok(SelectedLines { first, rest: None, next: source.selected.next() });
     }
-    let Some(permit) = forwarder.listings.permit() else {
-        forwarder.metrics.full.listings.inc();
-        return Err(listing::full());
-    };
+    let permit = forwarder.guard.take_listing(&source.request.requesting_entity).map_err(|full| *full)?;
     let rest = LineStream::new(stream::try_unfold((source, permit), next_lines));
     Ok(SelectedLines { first, rest: Some(rest), next: None })
 }
 
-type OpenSource = (Source, OwnedSemaphorePermit);
+type OpenSource = (Source, FairPermit);
 
 async fn next_lines((mut source, permit): OpenSource) -> Result<Option<(Lines, OpenSource)>, ListingError> {
     if source.selected.is_complete() {
