@@ -1,7 +1,8 @@
 //! `banyan ls`, `get`, `put`, `tail` and `rm` against a `banyan dev`, as somebody types them.
 
 use std::fs::{self, File};
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
@@ -187,4 +188,59 @@ fn a_tail_shows_values_as_they_arrive_and_ends_with_its_reader() {
         };
         assert!(status.success(), "{status}");
     });
+}
+
+#[test]
+fn a_correction_can_be_reverted() {
+    beside(LIMIT, || async {
+        let trial = Trial::start().await;
+        for value in ["1", "2", "1", "1"] {
+            trial.prints(&format!("put a/c {value} --time 2026-01-05T10:00:00Z"), "");
+            assert_eq!(trial.prints("get a/c -o raw", ""), format!("{value}\n"));
+        }
+        let listed = trial.prints("ls -l a/c -o jsonl", "");
+        assert!(listed.contains("\"count\":3"), "the last one is a repetition: {listed}");
+    });
+}
+
+/// Returns the response of an edge that aborts the readings of the container `bad`.
+fn response_to(request: &str) -> String {
+    let body = if request.contains("/bad/readings") {
+        let line = "{\"error\":\"the leader is gone\"}\n";
+        return format!(
+            "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n{:x}\r\n{line}\r\n",
+            line.len()
+        );
+    } else if request.contains("/good/readings") {
+        r#"{"time":"2026-01-05T10:00:00Z","value":"=1+1"}"#
+    } else {
+        r#"{"containers":{"containerCollection":{"namedReference":[{"id":"bad","$t":"/bad"},{"id":"good","$t":"/good"}]}}}"#
+    };
+    format!("HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}", body.len())
+}
+
+#[test]
+fn ls_continues_after_a_container_that_cannot_be_read() {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let edge = format!("http://{}", listener.local_addr().expect("it is bound"));
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().take(3).flatten() {
+            let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+            let request: String = lines.take_while(|line| !line.is_empty()).collect();
+            stream.write_all(response_to(&request).as_bytes()).expect("the command reads it");
+        }
+    });
+    let home = tempfile::tempdir().expect("a temporary directory");
+    let mut command = Command::new(&binaries::build().node);
+    command.args(["ls", "a", "-o", "csv", "--edge", &edge]);
+    let output =
+        command.env_remove("XDG_CONFIG_HOME").env("HOME", home.path()).output().expect("it can be run");
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(
+        String::from_utf8_lossy(&output.stdout),
+        "path,time,name,value,unit\na/bad,,,,\na/good,2026-01-05T10:00:00Z,,'=1+1,\n",
+        "{error}"
+    );
+    assert!(error.contains("a/bad: ") && error.contains("the leader is gone"), "{error}");
+    assert_eq!(output.status.code(), Some(3));
 }
