@@ -48,7 +48,7 @@ struct State {
     next_job: u64,
     edges: BTreeMap<u64, Edge>,
     /// The edges that had the way to a contact last.
-    holders: HashMap<String, u64>,
+    holders: holder::Holders,
 }
 
 struct Edge {

@@ -7,10 +7,20 @@ use banyan_proto::{
     v1::{DeliveryJob, DeliveryOutcome, DeliveryResult, EdgeAbility},
 };
 use futures_util::future::join_all;
-use std::time::Duration;
+use lru::LruCache;
+use std::{num::NonZeroUsize, time::Duration};
 
-/// Limit of contacts whose edge is remembered. Beyond it all are forgotten.
-const HOLDERS_MAX: usize = 200_000;
+/// Limit of contacts whose edge is remembered. Beyond it the least recently used one is forgotten.
+const HOLDERS_MAX: NonZeroUsize = NonZeroUsize::new(200_000).expect("it is not 0");
+
+/// The edge that last reached each contact.
+pub(super) struct Holders(LruCache<String, u64>);
+
+impl Default for Holders {
+    fn default() -> Holders {
+        Holders(LruCache::sparse(HOLDERS_MAX))
+    }
+}
 
 impl Edges {
     /// Has the edge with the way to a job's contact carry it out. If there is none, any edge may try.
@@ -20,7 +30,7 @@ impl Edges {
         limit: Duration,
     ) -> Option<DeliveryResult> {
         let mut job = DeliveryJob { needs: EdgeAbility::Coap.into(), is_for_holder: true, ..job.clone() };
-        let last_holder = self.inner.state.lock().holders.remove(&job.contact);
+        let last_holder = self.inner.state.lock().holders.0.pop(&job.contact);
         for only in last_holder.map(Some).into_iter().chain([None]) {
             let results = self.offer(&job, only, limit).await;
             let is_complete = results.iter().all(Option::is_some);
@@ -34,7 +44,7 @@ impl Edges {
                 .min_by_key(|(_, result)| convert::outcome(result));
             if let Some((edge, result)) = holder {
                 if convert::outcome(&result) == DeliveryOutcome::Accepted && !result.is_elsewhere {
-                    self.remember(job.contact, edge);
+                    self.inner.state.lock().holders.0.put(job.contact, edge);
                 }
                 return Some(result);
             }
@@ -70,13 +80,5 @@ impl Edges {
             Some((id, tokio::time::timeout(limit, answer?).await.ok()?.ok()?))
         });
         join_all(results).await
-    }
-
-    fn remember(&self, contact: String, edge: u64) {
-        let holders = &mut self.inner.state.lock().holders;
-        if holders.len() >= HOLDERS_MAX {
-            holders.clear();
-        }
-        holders.insert(contact, edge);
     }
 }
