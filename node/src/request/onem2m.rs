@@ -2,12 +2,14 @@
 //! (docs/decisions/0080).
 
 use super::{Desk, Kind, RoutedRequest, response_of};
+use crate::subtree::{ShardError, ShardHandle};
 use banyan_model::{
-    Method, Path, RequestPrimitive, ResponsePrimitive,
+    Body, Method, Path, RequestPrimitive, ResponsePrimitive, StatusCode,
     onem2m::{address, filter::Filter},
-    onem2m_request::Purpose,
+    onem2m_request::{HIDDEN_TARGET, Purpose},
     query::{self, Search},
 };
+use std::time::Instant;
 
 impl Desk {
     /// Takes a request of oneM2M that is not deferred.
@@ -51,35 +53,80 @@ impl Desk {
         }
         let target = &routed.request.target;
         match routed.request.purpose() {
-            Some(Purpose::Location) => {
-                let RoutedRequest { request, shard, responsible, answer, .. } = routed;
-                answer(match shard.location(&located(&request)) {
-                    Ok(location) => response_of(&ResponsePrimitive {
-                        resource_uri: Some(shard.scl().address(&request.target)),
-                        ..query::shown(location)
-                    }),
-                    Err(error) => responsible.encode(Err(error)),
-                });
-            }
+            Some(Purpose::Location) => self.locate(routed),
             Some(Purpose::Search) if !address::is_fan_out_point(target) => self.search(routed),
             _ => self.dispatch(routed),
         }
+    }
+
+    /// Returns the place of the target, if the originator is permitted as [`Purpose::Location`] describes.
+    fn locate(&self, routed: RoutedRequest) {
+        let Some(open) = self.open(routed, Kind::Read) else { return };
+        crate::task::spawn(async move {
+            open.ticket.answer(match location(&open.shard, &open.request, open.deadline).await {
+                Ok(response) => response_of(&response),
+                Err(error) => open.responsible.encode(Err(error)),
+            });
+        });
     }
 
     fn search(&self, routed: RoutedRequest) {
         let Some(open) = self.open(routed, Kind::Read) else { return };
         let desk = self.clone();
         crate::task::spawn(async move {
-            let RequestPrimitive { target, requesting_entity, onem2m, .. } = open.request;
-            let response = match Filter::new(onem2m.map(|onem2m| onem2m.filter).unwrap_or_default()) {
-                Ok(filter) => {
-                    desk.searched(&requesting_entity, &Search::by_filter(target, filter), open.deadline).await
-                }
-                Err(refusal) => refusal.into(),
-            };
-            open.ticket.answer(response_of(&response));
+            open.ticket.answer(match desk.matches(&open.shard, &open.request, open.deadline).await {
+                Ok(response) => response_of(&response),
+                Err(error) => open.responsible.encode(Err(error)),
+            });
         });
     }
+
+    /// Returns the result of a search. An originator may search below a target that is hidden from it, for what was shared with
+    /// it. If it finds nothing there, the response is marked, so that the edge can conceal the target.
+    async fn matches(
+        &self,
+        shard: &ShardHandle,
+        request: &RequestPrimitive,
+        deadline: Instant,
+    ) -> Result<ResponsePrimitive, ShardError> {
+        let parameters = request.onem2m.as_ref().map(|onem2m| onem2m.filter.clone()).unwrap_or_default();
+        let response = match Filter::new(parameters) {
+            Ok(filter) => {
+                let search = Search::by_filter(request.target.clone(), filter);
+                self.searched(&request.requesting_entity, &search, deadline).await
+            }
+            Err(refusal) => refusal.into(),
+        };
+        let is_empty =
+            matches!(&response.body, Body::Representation(found) if found.long("matchSize") == Some(0));
+        let is_invalid = response.status == StatusCode::BadRequest;
+        Ok(if !is_empty && !is_invalid || shard.is_visible(request, deadline).await? {
+            response
+        } else if is_empty {
+            ResponsePrimitive { info: HIDDEN_TARGET.to_owned(), ..response }
+        } else {
+            ResponsePrimitive::status(StatusCode::PermissionDenied)
+        })
+    }
+}
+
+async fn location(
+    shard: &ShardHandle,
+    request: &RequestPrimitive,
+    deadline: Instant,
+) -> Result<ResponsePrimitive, ShardError> {
+    if request.method != Method::Retrieve {
+        if let Err(refusal) = shard.admit(request, deadline).await? {
+            return Ok(refusal.into());
+        }
+    } else if request.requesting_entity.0 != shard.scl().base && !shard.is_visible(request, deadline).await? {
+        return Ok(query::shown(None));
+    }
+    let location = shard.location(&located(request))?;
+    Ok(ResponsePrimitive {
+        resource_uri: Some(shard.scl().address(&request.target)),
+        ..query::shown(location)
+    })
 }
 
 /// Returns the resource that a question for a location is about: for a group's fan-out point, the group.

@@ -18,6 +18,7 @@ use banyan_model::{
     announce::SubtreeLookup,
     apoc::MatchDepth,
     onem2m::policy::Circumstances,
+    onem2m_request::LACKS_OPERATION,
     tree::Tree,
     validate,
 };
@@ -116,9 +117,10 @@ pub(crate) fn judge(
         because,
     })?;
     Ok(match (outcome, method) {
-        // oneM2M tells a stranger that it lacks a right.
-        (Err(_), _) if request.onem2m.is_some() => {
-            Verdict::Refused(Refusal::new(StatusCode::PermissionDenied, ""))
+        // The edge decides whether an originator without any permission learns that the resource exists.
+        (Err(refusal), _) if request.onem2m.is_some() => {
+            let info = if refusal.status == StatusCode::PermissionDenied { LACKS_OPERATION } else { "" };
+            Verdict::Refused(Refusal::new(StatusCode::PermissionDenied, info))
         }
         // An entity that may not see the resource does not learn its methods, either.
         (Err(refusal), method) if method.is_ok() || refusal.status == StatusCode::NotFound => {
@@ -260,13 +262,25 @@ pub(crate) fn sight(
     (entity, needed): (&Entity, Option<Flag>),
     leases: &Leases,
 ) -> Result<Sight, ViewError> {
+    let circumstances = Circumstances { now: Some(clock::now()), ..Circumstances::default() };
+    sight_in(shard, view, governing, (entity, &circumstances), needed, leases)
+}
+
+/// Like [`sight`], in the circumstances of a request.
+pub(crate) fn sight_in(
+    shard: &Inner,
+    view: &View<'_>,
+    governing: &GoverningRight,
+    requester: (&Entity, &Circumstances),
+    needed: Option<Flag>,
+    leases: &Leases,
+) -> Result<Sight, ViewError> {
     let (governing, resolved) = match resolve(shard, view, governing.clone(), leases) {
         Ok(found) => found,
         Err(Lookup::Missing(source)) => return Ok(Sight::Missing(source)),
         Err(Lookup::Failed(error)) => return Err(error),
     };
     let mut find = |asked: HolderLookup<'_>| lookup(shard, view, Source::asked(&shard.scl, asked), leases);
-    let requester = (entity, &Circumstances { now: Some(clock::now()), ..Circumstances::default() });
     let flag = needed.unwrap_or(Flag::Discover);
     let decision = access::judge_in(&shard.scl, &governing, resolved.as_deref(), requester, flag, &mut find);
     match decision

@@ -7,7 +7,7 @@ use super::authorise::{self, Leases, Sight};
 use crate::subtree::{ShardError, ShardHandle, Source};
 use banyan_model::{
     Entity,
-    access::Flag,
+    access::{Flag, GoverningRight},
     query::{self, Candidate, Cursor, Search},
 };
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -42,7 +42,14 @@ impl ShardHandle {
             .map(|filter| if filter.is_discovery { Flag::Discover } else { Flag::Read });
         for _ in 0..STEPS_MAX {
             let scl = &self.inner.scl;
-            let page = self.read(|view| query::discover(view, scl, search, next.take(), VISITS_MAX))?;
+            let page = self.read(|view| {
+                let mut is_hidden = |governing: &GoverningRight| {
+                    let sight =
+                        authorise::sight(&self.inner, view, governing, (entity, needed), &Leases::new());
+                    sight.map(|sight| matches!(sight, Sight::Hidden))
+                };
+                query::discover_visible(view, scl, search, next.take(), VISITS_MAX, &mut is_hidden)
+            })?;
             uris.extend(self.visible((entity, needed), page.candidates, deadline).await?);
             next = page.next;
             if next.is_none() || uris.len() >= limit {

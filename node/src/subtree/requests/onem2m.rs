@@ -1,12 +1,19 @@
-//! Reads that prepare a request of oneM2M, or answer one that needs no right.
+//! Reads that prepare a request of oneM2M, or find the place of a resource.
 
-use crate::subtree::{ShardError, ShardHandle};
+use super::authorise::{self, Leases, Sight};
+use crate::{
+    clock,
+    subtree::{ShardError, ShardHandle},
+};
 use banyan_model::{
     Path, Refusal, Representation, RequestPrimitive,
-    onem2m::{address, claim, view},
+    access::{DefaultRight, GoverningRight},
+    onem2m::{address, claim, policy::Circumstances, view},
+    onem2m_request::LACKS_OPERATION,
     record::NameClaim,
     tree::Tree,
 };
+use std::time::Instant;
 
 impl ShardHandle {
     /// Turns the names of a request into its target ([`address::resolve`]).
@@ -24,6 +31,43 @@ impl ShardHandle {
     /// [`ShardError`]; only the leader answers.
     pub fn location(&self, path: &Path) -> Result<Option<Representation>, ShardError> {
         self.inner.read_at(path, |view| view::location(&Tree::new(view, &self.inner.scl), path))
+    }
+
+    /// Returns true if the originator of a RETRIEVE may know that its target exists: it holds any permission on the target, or
+    /// the target is CSEBase, the originator itself, or a policy that grants it something.
+    ///
+    /// # Errors
+    /// [`ShardError`]; only the leader answers.
+    pub(crate) async fn is_visible(
+        &self,
+        request: &RequestPrimitive,
+        deadline: Instant,
+    ) -> Result<bool, ShardError> {
+        // An empty container has no `latest` whose right could be checked.
+        let target = address::in_container(&request.target)
+            .map_or_else(|| request.target.clone(), |(container, _)| container);
+        let uri = self.inner.scl.address(&target);
+        if target.segments().is_empty() || uri == request.requesting_entity.0 {
+            return Ok(true);
+        }
+        let request = RequestPrimitive { target, ..request.clone() };
+        if self.admit(&request, deadline).await?.err().is_none_or(|refusal| refusal.info == LACKS_OPERATION) {
+            return Ok(true);
+        }
+        // Any other resource than an accessRight admits nobody here.
+        let as_policy = GoverningRight::AccessRight { uri, otherwise: DefaultRight::nobody() };
+        let requester = (&request.requesting_entity, &Circumstances::of(&request, clock::now()));
+        let mut leases = Leases::new();
+        loop {
+            let sight = self.inner.read_at(&request.target, |view| {
+                authorise::sight_in(&self.inner, view, &as_policy, requester, None, &leases)
+            })?;
+            match sight {
+                Sight::Visible => return Ok(true),
+                Sight::Hidden => return Ok(false),
+                Sight::Missing(source) => self.lease(source, &mut leases, deadline).await?,
+            }
+        }
     }
 
     /// Returns the claim on a name whose place is in this shard.

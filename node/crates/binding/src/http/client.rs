@@ -8,6 +8,7 @@
 
 mod answer_stream;
 mod connector;
+mod failover;
 mod uplink;
 
 pub use uplink::{ConnectFuture, UPLINK_TIMEOUT, Uplink};
@@ -17,6 +18,7 @@ use answer_stream::BrokenHeader;
 use banyan_program::error_chain::with_causes;
 use bytes::{Bytes, BytesMut};
 use connector::Connector;
+use failover::AddressHistory;
 use http::{Request, Response};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
@@ -141,6 +143,7 @@ fn checked(request: Request<Bytes>) -> Result<Request<Bytes>, SendError> {
 pub struct Client {
     pool: legacy::Client<Connector, Full<Bytes>>,
     connector: Connector,
+    history: Arc<AddressHistory>,
     answer_bytes_max: usize,
 }
 
@@ -160,7 +163,7 @@ impl Client {
             .http1_allow_spaces_after_header_name_in_responses(true)
             .http1_ignore_invalid_headers_in_responses(true)
             .build(connector.clone());
-        Client { pool, connector, answer_bytes_max: config.answer_bytes_max }
+        Client { pool, connector, history: Arc::default(), answer_bytes_max: config.answer_bytes_max }
     }
 
     /// Returns the reason why an absolute http or https URI can never be called, as far as that is known without

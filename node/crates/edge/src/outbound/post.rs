@@ -7,11 +7,12 @@ use bytes::Bytes;
 use http::{HeaderMap, Request, header};
 use std::time::Duration;
 
-/// Sends the request of a job, as a step of its trace.
+/// Sends the request of a job, as a step of its trace. `alternatives` are other URLs of the same receiver.
 pub(crate) async fn post(
     client: &Client,
     job: u64,
     mut request: Request<Bytes>,
+    alternatives: &[String],
     trace: Option<Trace>,
     limit: Duration,
 ) -> Delivery {
@@ -21,7 +22,7 @@ pub(crate) async fn post(
     {
         request.headers_mut().insert("traceparent", traceparent);
     }
-    match client.send_for_head(request, limit).await {
+    match client.send_to_any_for_head(request, alternatives, limit).await {
         Ok(answer) => {
             let status = answer.status();
             if let Some(step) = &mut step {

@@ -116,7 +116,7 @@ impl Sender {
         }
         let trace = job.traceparent.parse().ok();
         match self.request(job) {
-            Ok(request) => post(&self.client, number, request, trace, limit).await,
+            Ok(request) => post(&self.client, number, request, &[], trace, limit).await,
             Err(failure) => {
                 debug!(job = number, %failure, "a notification cannot be sent");
                 Delivery::failed(number, failure.to_string(), "undeliverable")

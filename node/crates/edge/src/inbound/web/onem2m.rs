@@ -49,6 +49,8 @@ const CALLING_MAX: usize = 1_024;
 /// The tree in the words of oneM2M.
 pub(in crate::inbound) struct Cse {
     names: CseNames,
+    /// The name of the service provider, without its slashes.
+    provider: String,
     scl: Scl,
     /// Scheme and authority at which others reach it.
     public_uri: String,
@@ -59,6 +61,10 @@ pub(in crate::inbound) struct Cse {
     root_names: RootNames,
     /// True if originators have to prove who they are.
     demands_proof: bool,
+    /// True if an originator without any permission on a resource must not learn that it exists.
+    hides_resources: bool,
+    /// True if an application may register under its own ID only.
+    demands_own_name: bool,
     /// The setting `onem2m.without_rights`.
     is_without_rights: bool,
 }
@@ -73,15 +79,19 @@ struct Call {
 
 impl Cse {
     pub(super) fn new(settings: &config::OneM2m, cluster: &ClusterContext) -> Cse {
+        let demands_proof = cluster.identity.is_proved();
         Cse {
             names: settings.names(),
+            provider: settings.provider_name(&cluster.public_uri),
             scl: cluster.scl().clone(),
             public_uri: cluster.public_uri.clone(),
             forwarder: cluster.forwarder().clone(),
             contacts: cluster.contacts.clone(),
             calling: Arc::new(Semaphore::new(CALLING_MAX)),
             root_names: RootNames::default(),
-            demands_proof: cluster.identity.is_proved(),
+            demands_proof,
+            hides_resources: demands_proof && !settings.reveal_resources,
+            demands_own_name: demands_proof && settings.own_names,
             is_without_rights: settings.without_rights,
         }
     }
@@ -121,7 +131,7 @@ impl Cse {
     ) -> Result<Answer, Answer> {
         binding.count_source(peer).map_err(|refusal| Answer::over_rate(*refusal))?;
         let mut parameters = Parameters::new(Head::read(parts, &self.names)?)?;
-        let address = Address::parse(&self.names, &parameters.head.to)?;
+        let address = self.address(&parameters.head.to)?;
         if address.is_cse_base() && parameters.is_plain_retrieve() {
             // Everybody may read it: clients look there first.
             return Ok(Answer::ok(
@@ -150,6 +160,10 @@ impl Cse {
             return Ok(());
         }
         Err(Answer::busy("oneM2M begins when the upgrade of the cluster is finished (docs/upgrade.md)"))
+    }
+
+    fn address(&self, text: &str) -> Result<Address, Answer> {
+        Address::parse(&self.names, &self.provider, text)
     }
 
     fn dialect(&self, is_old: bool) -> Dialect<'_> {

@@ -20,9 +20,14 @@ pub(super) struct Address {
 }
 
 impl Address {
-    pub(super) fn parse(names: &CseNames, text: &str) -> Result<Address, Answer> {
+    pub(super) fn parse(names: &CseNames, provider: &str, text: &str) -> Result<Address, Answer> {
         let unknown = |why: String| Answer::refusal(Code::NOT_FOUND, why);
-        let within = id::within_provider(text);
+        let within = id::without_provider(provider, text);
+        if within.starts_with("//") {
+            return Err(unknown(format!(
+                "{text} is not at a CSE of this provider, //{provider} (setting onem2m.provider), and requests are not forwarded"
+            )));
+        }
         let path = Path::parse(within.trim_matches('/'))
             .ok_or_else(|| Answer::wrong("the address is malformed or too long"))?;
         let segments = match path.segments() {
@@ -78,10 +83,8 @@ mod tests {
     #[test]
     fn a_resource_has_all_forms_of_address() {
         let names = CseNames { name: "cse-in".to_owned(), id: "id-in".to_owned() };
-        let of = |text: &str| Address::parse(&names, text).map_err(|refusal| refusal.code.number);
-        for base in
-            ["cse-in", "id-in", "-", "/id-in", "/id-in/cse-in", "/id-in/id-in", "//any.sp/id-in/-", ""]
-        {
+        let of = |text: &str| Address::parse(&names, "sp", text).map_err(|refusal| refusal.code.number);
+        for base in ["cse-in", "id-in", "-", "/id-in", "/id-in/cse-in", "/id-in/id-in", "//SP/id-in/-", ""] {
             assert_eq!(of(base), Ok(Address::default()), "{base}");
         }
         let named = Address { names: vec!["meter".to_owned(), "power".to_owned()], ..Address::default() };
@@ -98,7 +101,7 @@ mod tests {
                 Ok(Address { names: vec!["la".to_owned()], ..container.clone() })
             );
         }
-        for text in ["/other/cse-in", "//sp/other", "q.x", "c", "Mobius/app"] {
+        for text in ["/other/cse-in", "//sp/other", "//partner/id-in/cse-in", "q.x", "c", "Mobius/app"] {
             assert_eq!(of(text), Err(4004), "{text}");
         }
     }

@@ -3,6 +3,7 @@
 use super::head::{RELEASE, REQUEST_ID};
 use crate::metrics::OneM2mOutcome;
 use banyan_binding::{handler::SentCallback, http::Response};
+use banyan_codec::onem2m::verbatim;
 use banyan_model::{
     Path, Refusal, ResponsePrimitive, StatusCode,
     onem2m::{id::resource_id, types::TYPES},
@@ -12,12 +13,13 @@ use http::{HeaderMap, HeaderValue, StatusCode as HttpStatus, header};
 use serde_json::{Value as Json, json};
 
 /// Names in refusals of the cluster that no table gives a short name.
-const SHORT_NAMES: [(&str, &str); 6] = [
+const SHORT_NAMES: [(&str, &str); 7] = [
     ("id", "rn"),
     ("appId", "aei"),
     ("members", "mid"),
     ("accessRightID", "acpi"),
     ("contact", "nu"),
+    ("contentType", "cnf"),
     ("groupRequestIdentifier", "X-M2M-GID"),
 ];
 
@@ -154,7 +156,7 @@ impl Answer {
             details.map(|details| *details).unwrap_or_default();
         let has_content = !content.is_null();
         let mut response =
-            Response::new(if has_content { content.to_string().into() } else { Bytes::new() }.into());
+            Response::new(if has_content { verbatim::to_text(&content).into() } else { Bytes::new() }.into());
         *response.status_mut() = code.http;
         let headers = response.headers_mut();
         headers.insert("x-m2m-rsc", code.number.into());

@@ -53,7 +53,7 @@ impl Call {
             if let Some(Value::Content(content)) = view.get("content") {
                 bytes += content.bytes.len();
             }
-            let shown = self.dialect().representation(&view);
+            let shown = self.dialect().verbatim_representation(&view);
             descendants.extend(shown.map(|(path, name, attributes)| Descendant { path, name, attributes }));
         }
         let is_conditional = self.parameters.filter.parameters().iter().any(|(name, _)| name == "fu");

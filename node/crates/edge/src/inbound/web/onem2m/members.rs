@@ -36,7 +36,7 @@ impl Call {
         group: &mut Representation,
     ) -> Result<(), Answer> {
         let stored = match self.parameters.head.operation {
-            Operation::Update => Some(self.cse.locate(address).await?),
+            Operation::Update => Some(self.locate(address).await?),
             _ => None,
         };
         if stored.as_ref().is_some_and(|stored| is_fan_out_point(&stored.path)) {
@@ -50,7 +50,7 @@ impl Call {
         let ids: Vec<String> =
             extra::references(group, extra::MEMBERS).iter().map(|member| member.id.clone()).collect();
         let lookups = stream::iter(ids)
-            .map(|id| async move { Ok::<_, Answer>((self.cse.locate_reference("mid", &id).await?, id)) });
+            .map(|id| async move { Ok::<_, Answer>((self.locate_reference("mid", &id).await?, id)) });
         let locations: Vec<_> = lookups.buffered(LOOKUPS_AT_ONCE).try_collect().await?;
         let (mut members, mut known, mut is_mixed) = (Vec::new(), HashSet::new(), false);
         for (location, id) in locations {

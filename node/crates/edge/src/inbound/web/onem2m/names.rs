@@ -75,6 +75,14 @@ impl Cse {
         }
         match self.look_up(name).await {
             Ok(root) => self.forwarder.handle(aimed(request, root, Some(name), below)).await,
+            // Rejecting this one immediately would reveal which names exist. Its stored result is that the name is unknown.
+            Err(refusal)
+                if refusal.status == StatusCode::NotFound
+                    && self.hides_resources
+                    && request.correlation.is_some() =>
+            {
+                self.forwarder.handle(aimed(request, claim::place(name), Some(name), below)).await
+            }
             Err(refusal) => *refusal,
         }
     }
@@ -93,26 +101,6 @@ impl Cse {
             }
             _ => Err(Box::new(response)),
         }
-    }
-
-    /// Returns where an address leads. That needs no right.
-    pub(super) async fn locate(&self, address: &Address) -> Result<Location, Answer> {
-        let response = self.send(address, self.question(Purpose::Location)).await;
-        match (response.resource_uri.as_deref().and_then(|uri| self.scl.local_path(uri)), response.body) {
-            (Some(path), Body::Representation(view)) => Ok(Location { path, view }),
-            (_, body) => Err(ResponsePrimitive { body, ..response }.into()),
-        }
-    }
-
-    /// Returns where the address in an attribute leads.
-    pub(super) async fn locate_reference(&self, attribute: &str, address: &str) -> Result<Location, Answer> {
-        let location = async { self.locate(&Address::parse(&self.names, address)?).await }.await;
-        location.map_err(|refusal| match refusal.code {
-            Code::NOT_FOUND | Code::BAD_REQUEST => {
-                Answer::wrong(format!("{attribute}: {address} leads nowhere: {}", refusal.reason()))
-            }
-            _ => refusal,
-        })
     }
 
     /// Returns a RETRIEVE by this CSE itself.
@@ -141,6 +129,52 @@ impl Call {
             onem2m: Some(Box::new(onem2m)),
             ..RequestPrimitive::new(method, Path::scl_base(), self.originator.entity.clone())
         }
+    }
+
+    /// Returns where an address leads. Where resources are hidden, it leads nowhere unless the originator may know the resource.
+    pub(super) async fn locate(&self, address: &Address) -> Result<Location, Answer> {
+        let question = if self.cse.hides_resources {
+            self.request(Method::Retrieve, Purpose::Location)
+        } else {
+            self.cse.question(Purpose::Location)
+        };
+        self.locate_by(address, question).await
+    }
+
+    /// Checks that the originator may write a resource, without writing it. Returns the target, which for a CREATE is the
+    /// collection.
+    pub(super) async fn authorize(
+        &self,
+        method: Method,
+        address: &Address,
+        resource: &Representation,
+    ) -> Result<Location, Answer> {
+        let body = Body::Representation(resource.clone());
+        self.locate_by(address, RequestPrimitive { body, ..self.request(method, Purpose::Location) }).await
+    }
+
+    /// Returns the location that the cluster reports for a request with [`Purpose::Location`].
+    pub(super) async fn locate_by(
+        &self,
+        address: &Address,
+        question: RequestPrimitive,
+    ) -> Result<Location, Answer> {
+        let response = self.cse.send(address, question).await;
+        match (response.resource_uri.as_deref().and_then(|uri| self.cse.scl.local_path(uri)), response.body) {
+            (Some(path), Body::Representation(view)) => Ok(Location { path, view }),
+            (_, body) => Err(self.refusal(ResponsePrimitive { body, ..response })),
+        }
+    }
+
+    /// Returns where the address in an attribute leads.
+    pub(super) async fn locate_reference(&self, attribute: &str, address: &str) -> Result<Location, Answer> {
+        let location = async { self.locate(&self.cse.address(address)?).await }.await;
+        location.map_err(|refusal| match refusal.code {
+            Code::NOT_FOUND | Code::BAD_REQUEST => {
+                Answer::wrong(format!("{attribute}: {address} leads nowhere: {}", refusal.reason()))
+            }
+            _ => refusal,
+        })
     }
 
     /// Reads a resource in the name of the originator.

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::outbound::{Delivery, Outbound, post};
 use banyan_binding::Handler;
-use banyan_codec::{Format, NotifyContent, notify_body};
+use banyan_codec::{Format, NotifyContent, notify_body, onem2m::verbatim};
 use banyan_model::{
     Body, Entity, Method, Path, Representation, RequestPrimitive, ResourceType, StatusCode, channel,
     onem2m::{
@@ -23,7 +23,7 @@ use banyan_model::{
 use banyan_proto::v1::{self, DeliveryJob, EdgeAbility, delivery_job::What};
 use banyan_trace::Trace;
 use futures_util::future::{BoxFuture, try_join_all};
-use http::{Request, StatusCode as HttpStatus, header};
+use http::{Request, StatusCode as HttpStatus, Uri, header};
 use serde_json::{Value as Json, json};
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
@@ -102,7 +102,7 @@ impl Cse {
         let events = events.map_err(|error| error.to_string())?;
         let Event { subscription, subscriber, target, .. } = events.first().ok_or("it has no event")?;
         let is_old = extra::is_set(subscription, extra::IS_OLD);
-        let content = self.dialect(is_old).notification(&events, job.is_batch);
+        let content = self.dialect(is_old).verbatim_notification(&events, job.is_batch);
         let notification =
             Notification { category: subscription.long("nec"), ..notification.with(content, is_old) };
         let contact = RequestPrimitive {
@@ -121,7 +121,7 @@ impl Cse {
         notification: &Notification,
     ) -> Delivery {
         let Some(application) = self.scl.local_path(target).filter(|_| target.starts_with('/')) else {
-            return self.post(target, notification).await;
+            return self.post(target, &[], notification).await;
         };
         let response = self.send(&application.clone().into(), contact).await;
         let unreached = |why: String| Delivery::failed(notification.job, why, "unanswered");
@@ -134,9 +134,10 @@ impl Cse {
             _ => return unreached(response.info),
         };
         let points = extra::texts(&ways, "poa").iter().map(String::as_str);
-        let points: Vec<&str> = points
+        let points: Vec<String> = points
             .chain(ways.text("aPoC").filter(|_| ways.get("poa").is_none()))
-            .filter(|url| url.contains("://") && event::is_served(url))
+            .filter(|url| url.contains("://") && event::is_served(url) && url.parse::<Uri>().is_ok())
+            .map(str::to_owned)
             .collect();
         let is_reachable = extra::is_set(&ways, "rr") && !points.is_empty();
         if let Some(channel) = ways
@@ -146,28 +147,17 @@ impl Cse {
         {
             return self.enqueue(&channel, &id::resource_id(&application), notification).await;
         }
-        let mut delivery = unreached(format!(
-            "{} has no poa with HTTP or coap://, and no pollingChannel",
-            id::resource_id(&application)
-        ));
-        for (at, url) in points.iter().enumerate() {
-            // One that is silent leaves time for the others.
-            let share = notification.deadline.saturating_duration_since(Instant::now())
-                / u32::try_from(points.len() - at).unwrap_or(1);
-            delivery = self.post_within(url, notification, share).await;
-            if delivery.result.http_status != 0 {
-                break;
-            }
+        match points.split_first() {
+            Some((first, others)) => self.post(first, others, notification).await,
+            None => unreached(format!(
+                "{} has no poa with HTTP or coap://, and no pollingChannel",
+                id::resource_id(&application)
+            )),
         }
-        delivery
     }
 
-    async fn post(&self, url: &str, notification: &Notification) -> Delivery {
-        self.post_within(url, notification, notification.deadline.saturating_duration_since(Instant::now()))
-            .await
-    }
-
-    async fn post_within(&self, url: &str, notification: &Notification, limit: Duration) -> Delivery {
+    async fn post(&self, url: &str, alternatives: &[String], notification: &Notification) -> Delivery {
+        let limit = notification.deadline.saturating_duration_since(Instant::now());
         let mut request = Request::post(url)
             .header(header::CONTENT_TYPE, "application/json")
             .header(header::VIA, head::via(&self.names))
@@ -177,8 +167,10 @@ impl Cse {
         if let Some(category) = notification.category {
             request = request.header("x-m2m-ec", category);
         }
-        match request.body(notification.content.to_string().into()) {
-            Ok(request) => post(&self.contacts, notification.job, request, notification.trace, limit).await,
+        match request.body(verbatim::to_text(&notification.content).into()) {
+            Ok(request) => {
+                post(&self.contacts, notification.job, request, alternatives, notification.trace, limit).await
+            }
             Err(error) => Delivery::failed(notification.job, error.to_string(), "undeliverable"),
         }
     }
@@ -188,7 +180,7 @@ impl Cse {
         let Notification { job, from, content, .. } = notification;
         let (operation, request_id) = (Operation::Notify as u8, rand::random::<u64>().to_string());
         let primitive = json!({ "m2m:rqp": { "op": operation, "fr": from, "to": to, "rqi": request_id, "rvi": notification.release(), "pc": content } });
-        let document = NotifyContent::Document(primitive.to_string().into());
+        let document = NotifyContent::Document(verbatim::to_text(&primitive).into());
         let request = RequestPrimitive {
             body: Body::Message(notify_body(
                 Format::Json,
@@ -218,19 +210,17 @@ impl Call {
     /// Asks the targets of a new or changed subscription whether they are there. Any answer counts; only silence refuses.
     pub(super) async fn verify(
         &self,
+        method: Method,
         address: &Address,
         subscription: &Representation,
     ) -> Result<(), Answer> {
-        let location = self.cse.locate(address).await?;
-        let watched = match location.path.parent() {
-            Some(group) if is_fan_out_point(&location.path) => group,
-            _ => location.path,
-        };
-        // Nobody is called for a stranger.
-        self.view(self.read(&watched.clone().into()).await)?;
-        let path = match subscription.text("id") {
-            Some(name) => watched.child("subscriptions").child(id_of("subscriptions", name)),
-            None => watched,
+        // Nobody is called for an unauthorized client.
+        let location = self.authorize(method, address, subscription).await?;
+        let group = location.path.parent().filter(|_| is_fan_out_point(&location.path));
+        let path = match (subscription.text("id").map(|name| id_of("subscriptions", name)), group) {
+            (Some(id), Some(group)) => group.child("subscriptions").child(id),
+            (Some(id), None) => location.path.child(id),
+            (None, group) => group.unwrap_or(location.path),
         };
         let content =
             self.dialect().verification(&path, location.view.text(extra::ROOT_NAME), &self.originator.id);
@@ -262,7 +252,7 @@ impl Call {
     /// Passes a NOTIFY on to the application that it is for.
     pub(super) async fn notify(&self, address: &Address) -> Result<Answer, Answer> {
         self.refuse_non_blocking()?;
-        let location = self.cse.locate(address).await?;
+        let location = self.locate(address).await?;
         let content: Json = serde_json::from_slice(&self.body)
             .map_err(|error| Answer::wrong(format!("body: is no JSON: {error}")))?;
         let mut names =
@@ -273,6 +263,7 @@ impl Call {
                 "Content-Type: has no ty, and this is no notification to an AE; application/json;ty=3 creates a container",
             ));
         }
+        let content = verbatim::wrap(&self.body).ok_or_else(|| Answer::wrong("body: is not valid JSON"))?;
         let _permit = self
             .cse
             .calling

@@ -38,13 +38,20 @@ impl Cse {
         peer: &Peer,
         parameters: &Parameters,
     ) -> Result<Originator, Answer> {
-        let origin = parameters.head.from.as_str();
+        let origin = id::without_provider(&self.provider, &parameters.head.from);
         let is_registration = parameters.head.number == Some(number::AE);
         let has_password = has_password(origin);
         let wants_id = is_registration && ["", "C", "S"].contains(&origin);
         let claimed = match origin {
             "" if !is_registration => {
                 return Err(Answer::wrong("X-M2M-Origin: missing; send the AE-ID of your application"));
+            }
+            _ if origin.starts_with("//") => {
+                let why = format!(
+                    "X-M2M-Origin: is not an AE or CSE of this provider, //{} (setting onem2m.provider)",
+                    self.provider
+                );
+                return Err(Answer::refusal(Code::NO_PRIVILEGE, why));
             }
             OLD_ADMINISTRATOR if !self.demands_proof => Some(Entity(self.scl.base.clone())),
             _ if has_password || wants_id && self.demands_proof => None,

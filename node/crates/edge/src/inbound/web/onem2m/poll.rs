@@ -8,6 +8,7 @@ use super::{
     parameters::Operation,
 };
 use banyan_binding::handler::Exchange;
+use banyan_codec::onem2m::verbatim;
 use banyan_model::{
     Body, Method, RequestPrimitive, ResourceType, ResponsePrimitive, StatusCode, Value, channel,
     onem2m::extra,
@@ -18,7 +19,7 @@ use tokio::time::timeout;
 
 impl Call {
     pub(super) async fn poll(&self, channel: &Address) -> Result<Answer, Answer> {
-        let location = self.cse.locate(channel).await?;
+        let location = self.locate(channel).await?;
         if location.view.resource_type != ResourceType::NotificationChannel
             || location.view.get(extra::TYPE).is_none()
         {
@@ -59,8 +60,9 @@ impl Call {
         };
         match (carried, response.status) {
             (Some(Value::Binary { bytes, .. }), _) => {
-                let primitive = serde_json::from_slice(bytes)
-                    .map_err(|error| Answer::refusal(Code::INTERNAL_ERROR, error.to_string()));
+                let primitive = verbatim::wrap(bytes).ok_or_else(|| {
+                    Answer::refusal(Code::INTERNAL_ERROR, "the request in the channel is not valid JSON")
+                });
                 Ok(primitive.map_or_else(|failure| failure, Answer::ok).confirmed_by(handed))
             }
             // ETSI M2M hides the channel from a stranger.

@@ -83,7 +83,7 @@ impl Call {
         address: &str,
         (of, name): (ResourceType, &str),
     ) -> Result<String, Answer> {
-        let location = self.cse.locate_reference(attribute, address).await?;
+        let location = self.locate_reference(attribute, address).await?;
         if location.view.resource_type != of {
             return Err(Answer::wrong(format!("{attribute}: {address} is no {name}")));
         }

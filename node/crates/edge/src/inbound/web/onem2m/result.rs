@@ -7,9 +7,11 @@ use super::{
     parameters::{Content, Operation},
     read::READS_AT_ONCE,
 };
+use banyan_codec::onem2m::verbatim;
 use banyan_model::{
     Body, Path, Refusal, Representation, ResourceType, ResponsePrimitive, StatusCode, Value,
     onem2m::{extra, id, shown::ShownResource, types::number},
+    onem2m_request::{HIDDEN_TARGET, LACKS_OPERATION, Purpose},
     value::Struct,
 };
 use banyan_proto::convert;
@@ -34,7 +36,7 @@ impl Call {
 
     /// Returns the path of a resource, the name of its type and its attributes.
     pub(super) fn shown(&self, view: &Representation) -> Result<(Path, String, Map<String, Json>), Answer> {
-        let shown = self.dialect().representation(view);
+        let shown = self.dialect().verbatim_representation(view);
         let (path, name, attributes) = shown.ok_or_else(|| Answer::from(Refusal::not_found()))?;
         // CSEBase may be a member of a group.
         let attributes =
@@ -69,9 +71,15 @@ impl Call {
     }
 
     pub(super) fn refusal(&self, response: ResponsePrimitive) -> Answer {
-        let is_bare = response.info.is_empty();
+        let is_unauthorized = response.info.is_empty();
+        let is_bare = is_unauthorized || response.info == LACKS_OPERATION;
+        let is_cse_base = || self.cse.address(&self.parameters.head.to).is_ok_and(|to| to.is_cse_base());
         let refusal = Answer::from(response);
         match refusal.code {
+            Code::NOT_FOUND if self.cse.hides_resources => self.missing_or_hidden(),
+            Code::NO_PRIVILEGE if self.cse.hides_resources && is_unauthorized && !is_cse_base() => {
+                self.missing_or_hidden()
+            }
             Code::NOT_ALLOWED if self.parameters.head.operation == Operation::Create => self.wrong_parent(),
             // Old clients stop unless they get this one.
             Code::ALREADY_REGISTERED if self.parameters.is_old => refusal.with_code(Code::CONFLICT),
@@ -93,7 +101,16 @@ impl Call {
         }
     }
 
+    /// Returns the one response for a resource that does not exist and for one that is hidden from the originator.
+    fn missing_or_hidden(&self) -> Answer {
+        let why = format!("the resource does not exist, or {} has no permission on it", self.originator.id);
+        Answer::refusal(Code::NOT_FOUND, why)
+    }
+
     async fn single(&self, response: ResponsePrimitive) -> Result<Answer, Answer> {
+        if self.cse.hides_resources && response.info == HIDDEN_TARGET {
+            return Err(self.missing_or_hidden());
+        }
         if !matches!(response.status, StatusCode::Ok | StatusCode::Created) {
             return Err(self.refusal(response));
         }
@@ -152,13 +169,14 @@ impl Call {
         let body: Json = serde_json::from_slice(&self.body).unwrap_or_default();
         let is_new = self.parameters.head.operation == Operation::Create;
         attributes.retain(|attribute, value| match body[name].get(attribute) {
-            Some(sent) => sent != value,
+            Some(sent) => !verbatim::equals(value, sent),
             None => is_new || attribute == "lt" || attribute == "st",
         });
     }
 
     async fn structured_address(&self, path: &Path) -> Result<String, Answer> {
-        let root = self.cse.locate(&path.subtree().path().into()).await?;
+        let root =
+            self.locate_by(&path.subtree().path().into(), self.cse.question(Purpose::Location)).await?;
         Ok(self.dialect().structured_address(path, root.view.text(extra::ROOT_NAME)))
     }
 

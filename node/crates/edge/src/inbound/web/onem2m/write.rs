@@ -10,6 +10,7 @@ use banyan_model::{
     Body, Method, Path, Representation, RequestPrimitive, ResourceType, StatusCode, Value,
     onem2m::{
         address, extra,
+        id::ae_id,
         types::{Type, number},
     },
     onem2m_request::Purpose,
@@ -27,6 +28,7 @@ impl Call {
                 .attributes
                 .retain(|(name, value)| *name != extra::NAME || *value != Value::Text(application.clone()));
             resource.set("appId", Value::Text(application.clone()));
+            self.check_own_name(application, &resource)?;
         } else if resource.get("id").is_none() && (address.is_cse_base() || number == number::SUBSCRIPTION) {
             // The name decides about the shard, and a verification has it.
             let prefix = Type::of(&resource).map_or("", |of| of.name);
@@ -50,7 +52,7 @@ impl Call {
             return self.carry_out(address, request).await;
         }
         self.refuse_non_blocking()?;
-        let location = self.cse.locate(address).await?;
+        let location = self.locate(address).await?;
         if address::is_fan_out_point(&location.path) {
             return Err(Answer::refusal(
                 Code::NOT_IMPLEMENTED,
@@ -78,6 +80,16 @@ impl Call {
         self.result(self.cse.send(address, request).await).await
     }
 
+    /// Rejects a registration under a name that may be the ID of another application, if the settings demand that.
+    fn check_own_name(&self, application: &str, resource: &Representation) -> Result<(), Answer> {
+        let is_restricted = self.cse.demands_own_name && self.originator.entity.0 != self.cse.scl.base;
+        if is_restricted && resource.text(extra::NAME).is_some_and(|name| name != ae_id(application)) {
+            let why = format!("rn: must be {application} or omitted, because onem2m.own_names is set");
+            return Err(Answer::refusal(Code::NO_PRIVILEGE, why));
+        }
+        Ok(())
+    }
+
     /// Returns the target for a new child of CSEBase, whose id has to be final before the request finds its shard.
     async fn below_cse_base(&self, resource: &mut Representation) -> Result<Path, Answer> {
         let may_stand = Type::of(resource).is_some_and(|of| of.parents.contains(&number::CSE_BASE));
@@ -86,6 +98,8 @@ impl Call {
         let collection = collection.ok_or_else(|| self.wrong_parent())?;
         let Some(name) = resource.text("id") else { return Ok(Path::scl_base().child(collection)) };
         if resource.resource_type == ResourceType::Subscription {
+            // An unauthorized client must not learn that the name is taken.
+            self.authorize(Method::Create, &Address::default(), resource).await?;
             return match self.cse.look_up(name).await {
                 Ok(_) => Err(Answer::refusal(Code::CONFLICT, format!("rn: {name} is taken"))),
                 Err(refusal) if refusal.status == StatusCode::NotFound => Ok(Path::scl_base()),
@@ -102,6 +116,7 @@ impl Call {
         address: Address,
         mut resource: Representation,
     ) -> Result<Answer, Answer> {
+        self.dialect().localize_rules(&self.cse.provider, &mut resource);
         self.resolve_references(&address, &mut resource).await?;
         if resource.get(extra::TARGETS).is_none() {
             return self.send_resource(method, &address, resource).await;
@@ -110,7 +125,7 @@ impl Call {
         let permit = Arc::clone(&self.cse.calling).try_acquire_owned();
         let permit = permit.map_err(|_| Answer::busy("too many subscriptions are being verified"))?;
         let verified = banyan_trace::within(banyan_trace::current(), async move {
-            self.verify(&address, &resource).await?;
+            self.verify(method, &address, &resource).await?;
             drop(permit);
             self.send_resource(method, &address, resource).await
         });
