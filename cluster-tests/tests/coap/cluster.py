@@ -105,10 +105,15 @@ class Edge(Program):
             coap.public_host = "127.0.0.1"
             coap.awake_ms = 1000
         """
-        secrets = folder / f"secrets-{self.http}.toml"
+        self.secrets = folder / f"secrets-{self.http}.toml"
         password = f'credentials = [{{ user = "{IDENTITY}", password = "{KEY}", entity = "{OWNER}" }}]'
-        secrets.write_text(f"{KEYS}\n{'' if is_open else password}")
-        super().__init__(folder, "edge", settings, "--credentials", secrets)
+        self.secrets.write_text(f"{KEYS}\n{'' if is_open else password}")
+        super().__init__(folder, "edge", settings, "--credentials", self.secrets)
+
+    def replace_secrets(self, text):
+        new = self.secrets.with_suffix(".new")
+        new.write_text(text)
+        new.replace(self.secrets)
 
     def metric(self, series):
         return int(re.search(rf"^{re.escape(series)} (\d+)", http(self.admin, "GET", "/metrics")[1].decode(), re.MULTILINE)[1])

@@ -1,30 +1,21 @@
 """Sessions of DTLS with OpenSSL's client: that of an SCL, with the key of its service connection, and their ends."""
 
 import json
-import os
 import re
-import subprocess
 
 from aiocoap import GET, POST, Code, Message
 from cluster import IDENTITY, KEY, ClusterTest, free_port, wait_for
-from wire import message
+from wire import Peer, message, s_client
 
 NODE, ROOT_KEY = "0f" * 16, "a5" * 32
 JSON = 50
 
 
 class Sessions(ClusterTest):
-    def connect(self, port, identity, key, *options):
-        command = ["openssl", "s_client", "-connect", f"127.0.0.1:{port}", "-psk_identity", identity, "-psk", key, "-ign_eof", *options]
-        client = self.enterContext(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, bufsize=0))
-        self.addCleanup(client.kill)
-        os.set_blocking(client.stdout.fileno(), False)
-        return client
-
     def service_connection(self, port):
         """Returns the identity and the key."""
         export = ("-keymatexport", "EXPORTER-ETSI-TC-M2M-Connection", "-keymatexportlen", "32")
-        client = self.connect(port, f"kmr/{NODE}/1@mas.example.com", ROOT_KEY, *export)
+        client = s_client(self, port, f"kmr/{NODE}/1@mas.example.com", ROOT_KEY, *export)
         client.stdin.write(b"POST /m2m/connection HTTP/1.1\r\nHost: nscl\r\nContent-Length: 0\r\n\r\n")
         output = bytearray()
         wait_for("the connection", lambda: output.extend(client.stdout.read() or b"") or b"</m2m:connectionParamSet>" in output)
@@ -39,7 +30,7 @@ class Sessions(ClusterTest):
         self.ctl("keys", "import", sealed, "--transfer-key", transfer_key)
         port = free_port()
         edge = self.another_edge(is_open=False, settings=f'mid.listen_psk = "127.0.0.1:{port}"')
-        client = self.connect(edge.coaps, *self.service_connection(port), "-dtls1_2", "-quiet")
+        client = s_client(self, edge.coaps, *self.service_connection(port), "-dtls1_2", "-quiet")
 
         def exchange(request):
             client.stdin.write(request.encode())
@@ -56,9 +47,26 @@ class Sessions(ClusterTest):
         self.ctl("keys", "revoke", NODE)
         wait_for("the end of the session", lambda: edge.sessions() == 0)
 
+    def test_invalid_records_from_the_same_address_end_no_session(self):
+        def record(body):
+            return bytes.fromhex("17fefd 0001 000000000009") + len(body).to_bytes(2) + body
+
+        def ping(client):
+            client.stdin.write(bytes.fromhex("40000007"))
+            self.assertEqual(wait_for("a Reset", client.stdout.read, 10), bytes.fromhex("70000007"))
+
+        edge = self.another_edge()
+        for options in (("-maxfraglen", "512", "-cipher", "PSK-AES128-GCM-SHA256"), ("-mtu", "256", "-cipher", "ALL:@SECLEVEL=0")):
+            client = s_client(self, edge.coaps, IDENTITY, KEY.encode().hex(), "-dtls1_2", "-quiet", *options)
+            ping(client)
+            # The second record is too long for the first client, and its body looks like a short record.
+            for datagram in (record(b"abc"), record(record(b"abc") + bytes(1_000))):
+                Peer(self, edge.coaps).send(datagram)
+                ping(client)
+
     def test_an_edge_that_is_stopped_ends_its_sessions(self):
         edge = self.another_edge()
-        client = self.connect(edge.coaps, IDENTITY, KEY.encode().hex(), "-dtls1_2", "-quiet")
+        client = s_client(self, edge.coaps, IDENTITY, KEY.encode().hex(), "-dtls1_2", "-quiet")
         wait_for("the session", lambda: edge.sessions() == 1)
         edge.process.terminate()
         self.assertEqual(client.wait(30), 0)

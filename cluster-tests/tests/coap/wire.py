@@ -3,6 +3,7 @@
 import os
 import select
 import socket
+import subprocess
 import threading
 
 from aiocoap import ACK, CON, EMPTY, RST, Message
@@ -29,6 +30,15 @@ def reply(to, code=EMPTY, payload=b"", mtype=ACK, **options):
     result = Message(code=code, payload=payload, **options)
     result.mtype, result.mid, result.token = mtype, to.mid, b"" if code == EMPTY else to.token
     return result
+
+
+def s_client(test, port, identity, key, *options):
+    """Starts OpenSSL's client with a pre-shared key. Reading its output does not block."""
+    command = ["openssl", "s_client", "-connect", f"127.0.0.1:{port}", "-psk_identity", identity, "-psk", key, "-ign_eof", *options]
+    client = test.enterContext(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, bufsize=0))
+    test.addCleanup(client.kill)
+    os.set_blocking(client.stdout.fileno(), False)
+    return client
 
 
 class Peer:

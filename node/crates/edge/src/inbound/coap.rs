@@ -67,7 +67,7 @@ struct Door(OnceLock<Arc<Services>>);
 
 struct Services {
     tree: Arc<Tree>,
-    observers: Observers,
+    observers: Arc<Observers>,
     lwm2m: Arc<LwM2m>,
 }
 
@@ -159,7 +159,8 @@ impl Inbound for Coap {
             Server::new(Arc::clone(&self.door) as _, limits, budget, Arc::clone(&metrics.coap.messages));
         let mut dtls = None;
         if let Some(port) = &self.dtls {
-            let keys = Arc::new(Keys::new(edge)?);
+            let mut credentials = edge.guard.credentials();
+            let keys = Arc::new(Keys::new(edge, &credentials.borrow_and_update())?);
             let listener = DtlsListener::new(
                 Arc::clone(&port.socket),
                 Arc::clone(&keys) as _,
@@ -167,7 +168,13 @@ impl Inbound for Coap {
                 config.limits.handshakes_per_second,
                 metrics.coap.sessions.clone(),
             )?;
-            self.revocations = Some(Arc::new(Revocations { keys, listener: Arc::clone(&listener) }));
+            let revocations = Arc::new(Revocations { keys, listener: Arc::clone(&listener) });
+            let following = Arc::clone(&revocations).follow_file(credentials);
+            let stop = stop.clone();
+            tasks.spawn(async move {
+                stop.run_until_cancelled(following).await;
+            });
+            self.revocations = Some(revocations);
             dtls = Some(listener);
         }
         if let Some(port) = self.tcp.take() {
@@ -206,7 +213,7 @@ impl Inbound for Coap {
         let tree = Arc::new(Tree::new(edge, cluster));
         let port = |port: &Option<DatagramPort>| port.as_ref().map(|port| port.address.port());
         let services = Arc::new(Services {
-            observers: Observers::new(Arc::clone(&tree), edge, cluster),
+            observers: Observers::start(Arc::clone(&tree), edge, cluster),
             lwm2m: LwM2m::new(edge, cluster, Arc::clone(&self.resources), port(&self.udp), port(&self.dtls)),
             tree,
         });

@@ -1,6 +1,9 @@
 //! The requestingEntity of a request that was translated from CoAP.
 
-use banyan_binding::identity::{Claims, Field, Identification, Identity, Peer, ResolveFuture, TokenClaim};
+use crate::guard::CredentialWatch;
+use banyan_binding::identity::{
+    Claims, CredentialRef, Field, Identification, Identity, Peer, ResolveFuture, TokenClaim,
+};
 use banyan_model::{Entity, Refusal, Scl, StatusCode};
 use http::HeaderName;
 use std::sync::Arc;
@@ -32,6 +35,18 @@ impl Identity for LinkIdentity {
 
     fn resolve(&self, claim: TokenClaim) -> ResolveFuture<'_> {
         self.credentials.resolve(claim)
+    }
+
+    fn credential(&self, peer: &Peer, claims: &Claims<'_>, entity: &Entity) -> CredentialRef {
+        // An address does not expire, and a key that does ends its whole session.
+        if claims.headers.is_some_and(|headers| headers.contains_key(PROVED)) {
+            return CredentialRef::default();
+        }
+        self.credentials.credential(peer, claims, entity)
+    }
+
+    fn watch(&self, credential: &CredentialRef) -> CredentialWatch {
+        self.credentials.watch(credential)
     }
 
     fn is_proved(&self) -> bool {

@@ -1,6 +1,6 @@
 //! The pre-shared keys of DTLS: those of the settings, those of `banyan ctl device add`, and the connection keys of SCLs.
 
-use crate::{ConfigError, cluster::Revocable, inbound::EdgeContext, metrics::Metrics};
+use crate::{Config, ConfigError, cluster::Revocable, guard::Guard, inbound::EdgeContext, metrics::Metrics};
 use banyan_binding::{
     coap::{DtlsListener, KeyFuture, PskLookup, PskOwner},
     identity::device_key,
@@ -12,13 +12,14 @@ use banyan_client::{
 use banyan_management::cwmp::DeviceId;
 use banyan_model::{Path, security::KeyRef};
 use futures_util::{StreamExt, future::BoxFuture, stream};
+use parking_lot::RwLock;
 use std::{
     collections::{HashMap, HashSet},
     net::{Ipv4Addr, SocketAddr},
     sync::Arc,
     time::Duration,
 };
-use tokio::time::Instant;
+use tokio::{sync::watch, time::Instant};
 use tracing::warn;
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
@@ -26,15 +27,18 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 const LOOKUPS_MAX: usize = 32;
 
 pub(super) struct Keys {
-    listed: HashMap<Vec<u8>, PskOwner>,
+    /// The keys of the settings and of the credentials file, by their identities.
+    listed: RwLock<HashMap<Vec<u8>, PskOwner>>,
+    guard: Arc<Guard>,
     client: Client,
     metrics: Arc<Metrics>,
 }
 
 impl Keys {
-    pub(super) fn new(edge: &EdgeContext) -> Result<Keys, ConfigError> {
+    pub(super) fn new(edge: &EdgeContext, config: &Config) -> Result<Keys, ConfigError> {
         Ok(Keys {
-            listed: edge.config.pre_shared_keys()?,
+            listed: RwLock::new(config.pre_shared_keys()?),
+            guard: Arc::clone(&edge.guard),
             client: edge.client.clone(),
             metrics: Arc::clone(&edge.metrics),
         })
@@ -69,8 +73,9 @@ impl Keys {
 impl PskLookup for Keys {
     fn find<'a>(&'a self, identity: &'a [u8], peer: SocketAddr) -> KeyFuture<'a> {
         Box::pin(async move {
-            let owner = match self.listed.get(identity) {
-                Some(owner) => Some(owner.clone()),
+            let listed = self.listed.read().get(identity).cloned();
+            let owner = match listed {
+                Some(owner) => Some(owner),
                 None => self.find_in_cluster(identity, peer).await?,
             };
             self.metrics.strangers.remove(&stranger(identity), peer);
@@ -84,6 +89,10 @@ impl PskLookup for Keys {
         self.metrics.coap.handshakes_refused.inc();
         self.metrics.strangers.add(&id, &id.serial_number, peer, &format!("DTLS: {why}"));
     }
+
+    fn admits(&self, peer: SocketAddr) -> bool {
+        self.guard.count_source(peer).is_ok()
+    }
 }
 
 fn stranger(identity: &[u8]) -> DeviceId {
@@ -93,7 +102,7 @@ fn stranger(identity: &[u8]) -> DeviceId {
     }
 }
 
-/// Ends the sessions whose keys the cluster revokes.
+/// Ends the sessions whose keys the cluster revokes, or the operator removes from the credentials file.
 pub(super) struct Revocations {
     pub(super) keys: Arc<Keys>,
     pub(super) listener: Arc<DtlsListener>,
@@ -118,6 +127,25 @@ impl Revocable for Revocations {
 }
 
 impl Revocations {
+    /// Applies each new version of the credentials file.
+    pub(super) async fn follow_file(self: Arc<Self>, mut credentials: watch::Receiver<Arc<Config>>) {
+        while credentials.changed().await.is_ok() {
+            let listed = match credentials.borrow_and_update().pre_shared_keys() {
+                Ok(listed) => listed,
+                Err(error) => {
+                    warn!(%error, "the DTLS keys in the credentials file are invalid; the previous keys remain in use");
+                    continue;
+                }
+            };
+            *self.keys.listed.write() = listed;
+            let listed = self.keys.listed.read();
+            self.listener.close_sessions(|owner| {
+                let is_same = |current: &PskOwner| current.key == owner.key && current.entity == owner.entity;
+                owner.origin.is_none() && !listed.get(&owner.identity).is_some_and(is_same)
+            });
+        }
+    }
+
     /// Ends the sessions whose keys cannot be confirmed, when it is no longer known what was revoked.
     async fn look_up_again(&self) {
         let owners = self.listener.owners().into_iter().filter(|owner| owner.origin.is_some());

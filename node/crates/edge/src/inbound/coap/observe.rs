@@ -2,18 +2,22 @@
 //!
 //! The contact of the subscription says what is observed. Its notifies go to the edge that has the observer, which reads the
 //! resource in the observer's name and sends a confirmable message. If no edge has it, any edge can go on over plain UDP; after a
-//! DTLS session the notifies wait until the device observes again.
+//! DTLS session the notifies wait for some minutes, until the device observes again.
 
+mod absences;
 mod contact;
+mod notify;
+mod observation;
 
-use super::tree::Tree;
+use super::tree::{Requester, Tree};
 use crate::{
+    guard::Guard,
     inbound::{ClusterContext, EdgeContext},
-    outbound::Delivery,
 };
+use absences::Absences;
 use banyan_binding::{
     Handler,
-    coap::{Answer, Block, Code, Link, LinkError, Message, Request, mapping::entity_tag, option},
+    coap::{Answer, Block, Code, Link, Message, Request, mapping::entity_tag, option},
     http::Client,
 };
 use banyan_model::{
@@ -21,16 +25,14 @@ use banyan_model::{
     StatusCode, Value, value::Struct,
 };
 use banyan_program::clock;
-use banyan_proto::{
-    convert,
-    v1::{DeliveryJob, delivery_job::What},
-};
 use bytes::Bytes;
 use contact::{Contact, Transport};
 use lru::LruCache;
+use observation::{Observation, ObservationKey, Progress};
 use parking_lot::Mutex;
-use std::{net::SocketAddr, num::NonZeroUsize, sync::Arc, time::Duration};
-use tokio::time::timeout;
+use std::{num::NonZeroUsize, sync::Arc, time::Duration};
+use tokio::{sync::Semaphore, time::sleep};
+use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
 /// Limit of observers that this edge has; beyond it the one that was notified least lately is left to any edge.
@@ -39,34 +41,38 @@ const OBSERVERS_MAX: NonZeroUsize = NonZeroUsize::new(200_000).expect("more than
 const FRESH_SECONDS: u32 = 300;
 /// An attribute is at most so many segments below its resource.
 const ATTRIBUTE_DEPTH: usize = 3;
+/// One in this many egress slots may wait for the acknowledgement of an observer.
+const WAITING_SHARE: usize = 4;
+/// Interval at which the observers of closed sessions and connections are removed.
+const SWEEP_EVERY: Duration = Duration::from_secs(30);
 
 pub(super) struct Observers {
     tree: Arc<Tree>,
+    guard: Arc<Guard>,
     /// Knows the addresses that may be called.
     contacts: Client,
     block_bytes: usize,
-    /// By the contacts of their subscriptions.
-    observers: Mutex<LruCache<String, Observer>>,
-}
-
-#[derive(Clone)]
-struct Observer {
-    link: Link,
-    token: Bytes,
-    entity: Entity,
-    /// The hash of the state that it has got last.
-    state: Bytes,
+    observations: Mutex<LruCache<ObservationKey, Arc<Observation>>>,
+    absences: Absences,
+    /// Permits for the jobs that hold an egress slot while they wait for an acknowledgement.
+    waiting_jobs: Semaphore,
+    stop: CancellationToken,
 }
 
 impl Observers {
-    pub(super) fn new(tree: Arc<Tree>, edge: &EdgeContext, cluster: &ClusterContext) -> Observers {
-        let observers = Mutex::new(LruCache::sparse(OBSERVERS_MAX));
-        Observers {
+    pub(super) fn start(tree: Arc<Tree>, edge: &EdgeContext, cluster: &ClusterContext) -> Arc<Observers> {
+        let observers = Arc::new(Observers {
             tree,
+            guard: Arc::clone(&edge.guard),
             contacts: cluster.contacts.clone(),
             block_bytes: edge.config.coap.block_bytes,
-            observers,
-        }
+            observations: Mutex::new(LruCache::sparse(OBSERVERS_MAX)),
+            absences: Absences::new(),
+            waiting_jobs: Semaphore::new((edge.config.egress.slots as usize).div_ceil(WAITING_SHARE)),
+            stop: edge.stop.clone(),
+        });
+        tokio::spawn(edge.stop.clone().run_until_cancelled_owned(Arc::clone(&observers).sweep()));
+        observers
     }
 
     /// Returns true for a request that begins or ends an observation.
@@ -76,174 +82,190 @@ impl Observers {
     }
 
     /// Answers a GET, and begins or ends its observation. What cannot be observed gets the answer without Observe.
-    pub(super) async fn answer(&self, request: Message, link: &Link, proved: Option<Entity>) -> Answer {
+    pub(super) async fn answer(
+        self: &Arc<Self>,
+        request: Message,
+        link: &Link,
+        proved: Option<Entity>,
+    ) -> Answer {
         let contact = Contact::new(&request, link);
         let target =
             self.tree.scl.local_path(&contact.path()).filter(|_| request.value(option::PROXY_URI).is_none());
-        let is_latest = target.as_ref().is_some_and(|target| instances_of(target).is_some());
-        // Before the answer is read, so that no instance falls between it and the subscription.
-        let entity = self.tree.requester(&request, link, proved.clone()).await;
-        let Some((target, entity)) = target.zip(entity) else {
-            return self.tree.answer(Request { message: request, number: None }, link, proved.as_ref()).await;
+        let requester = match target {
+            Some(_) => self.admit(&request, link, proved.clone()).await,
+            None => Ok(None),
         };
-        let contact = contact.of(&entity);
-        let newest = match instances_of(&target) {
+        let (target, Requester { entity, credential, has_password }) =
+            match requester.map(|requester| target.zip(requester)) {
+                Ok(Some(both)) => both,
+                Ok(None) => {
+                    return self
+                        .tree
+                        .answer(Request { message: request, number: None }, link, proved.as_ref())
+                        .await;
+                }
+                Err(excess) => return too_many_requests(*excess).into(),
+            };
+        // The owner of the resource can read the contact, and could guess a password from its reference.
+        let contact = contact.of(&entity, (!has_password).then_some(&credential));
+        let instances = instances_of(&target);
+        // Before the answer is read, so that no instance falls between it and the subscription.
+        let newest = match &instances {
             Some(instances) => {
                 self.ask(Method::Retrieve, instances.child("latest"), &entity, Body::None).await.body
             }
             None => Body::None,
         };
-        let mut answer =
-            self.tree.answer(Request { message: request.clone(), number: None }, link, proved.as_ref()).await;
+        let mut answer = self.tree.answer_unmetered(request.clone(), link, proved.as_ref()).await;
         let response = &mut answer.message;
         if request.number(option::OBSERVE) != Some(0) {
-            self.observers.lock().pop(&contact.to_string());
+            let cancelled = self.observations.lock().pop(&(entity.clone(), contact.name()));
+            cancelled.into_iter().for_each(|observation| observation.stop.cancel());
             self.at_subscriptions(&target, |collection| {
                 self.ask(Method::Delete, collection.child(contact.name()), &entity, Body::None)
             })
             .await;
             return answer;
         }
-        let is_empty = is_latest && response.code == Code::NOT_FOUND;
+        let is_empty = instances.is_some() && response.code == Code::NOT_FOUND;
         let link = link.proved().await.ok().filter(|_| response.code.is_success() || is_empty);
         let Some(link) = link else { return answer };
-        let observer =
-            Observer { link, token: request.token, entity: entity.clone(), state: state_of(response) };
-        self.observers.lock().put(contact.to_string(), observer);
-        let subscription = subscription(&contact, &newest);
-        let create = |collection| {
-            self.ask(Method::Create, collection, &entity, Body::Representation(subscription.clone()))
-        };
-        if matches!(self.at_subscriptions(&target, create).await, StatusCode::Created | StatusCode::Conflict)
-        {
+        let observation = self.insert(Observation {
+            contact,
+            subscription: Mutex::default(),
+            token: request.token,
+            entity,
+            credential: self.guard.watch(&credential),
+            stop: CancellationToken::new(),
+            progress: Progress::new(link, state_of(response)),
+        });
+        if self.subscribe(&target, &observation, &newest).await {
             if is_empty {
                 *response = Message::new(Code::CONTENT);
             }
             mark(response);
         } else {
-            self.observers.lock().pop(&contact.to_string());
+            self.remove(&observation);
         }
         answer
     }
 
-    /// Sends the notifications of a job. `link_to` returns a way over plain UDP.
-    pub(super) async fn notify(
+    /// Identifies the sender of a request, and counts the request before it causes any work in the cluster.
+    async fn admit(
         &self,
-        job: &DeliveryJob,
-        link_to: impl Fn(SocketAddr) -> Option<Link>,
-        limit: Duration,
-    ) -> Delivery {
-        let end_of_subscription = || Delivery::answered(job.job, http::StatusCode::GONE);
-        let Some(contact) = Contact::parse(&job.contact) else { return end_of_subscription() };
-        let entity = self.tree.scl.entity(&job.creator);
-        let own = self.observers.lock().get(&job.contact).cloned();
-        let own = own.filter(|observer| observer.entity == entity && !observer.link.is_closed());
-        let is_last = convert::status(job.status) != Ok(StatusCode::Ok);
-        let is_own = own.is_some();
-        let sending = async {
-            let observer = match (own, &contact.transport) {
-                (Some(observer), _) => observer,
-                (None, Transport::Udp { address, token }) => {
-                    let link = link_to(*address)
-                        .filter(|_| self.contacts.may_call(*address))
-                        .ok_or(LinkError::Closed)?;
-                    Observer { link: link.proved().await?, token: token.clone(), entity, state: Bytes::new() }
+        request: &Message,
+        link: &Link,
+        proved: Option<Entity>,
+    ) -> Result<Option<Requester>, Box<ResponsePrimitive>> {
+        self.guard.count_source(link.address())?;
+        let requester = self.tree.requester(request, link, proved).await;
+        if let Some(requester) = &requester {
+            self.guard.count_entity(&self.tree.scl, &requester.entity)?;
+        }
+        Ok(requester)
+    }
+
+    /// Creates the subscription of an observation, or finds it. Returns false if the target cannot be observed.
+    async fn subscribe(&self, target: &Path, observation: &Observation, newest: &Body) -> bool {
+        let Observation { contact, entity, .. } = observation;
+        let subscription = subscription(contact, newest);
+        let create = |collection| {
+            self.ask(Method::Create, collection, entity, Body::Representation(subscription.clone()))
+        };
+        let Some((collection, mut status)) = self.at_subscriptions(target, create).await else {
+            return false;
+        };
+        let path = collection.child(contact.name());
+        if status == StatusCode::Conflict {
+            let stored = self.ask(Method::Retrieve, path.clone(), entity, Body::None).await.body;
+            // The observer has changed its credential, and a contact cannot be updated.
+            if matches!(stored, Body::Representation(stored) if stored.text("contact") != Some(contact.to_string().as_str()))
+            {
+                self.ask(Method::Delete, path.clone(), entity, Body::None).await;
+                status = create(collection).await.status;
+            } else {
+                status = StatusCode::Created;
+            }
+        }
+        *observation.subscription.lock() = Some(path);
+        status == StatusCode::Created
+    }
+
+    /// Adds an observation, which replaces one with the same key, and ends it when its credential becomes invalid.
+    fn insert(self: &Arc<Self>, observation: Observation) -> Arc<Observation> {
+        let observation = Arc::new(observation);
+        let displaced = self.observations.lock().push(observation.key(), Arc::clone(&observation));
+        displaced.into_iter().for_each(|(_, older)| older.stop.cancel());
+        // The key of a DTLS session ends the whole session instead.
+        if observation.contact.transport != Transport::Dtls {
+            let following = Arc::clone(self).follow_credential(Arc::clone(&observation));
+            tokio::spawn(self.stop.clone().run_until_cancelled_owned(following));
+        }
+        observation
+    }
+
+    async fn follow_credential(self: Arc<Self>, observation: Arc<Observation>) {
+        if observation.stop.run_until_cancelled(observation.credential.ended()).await.is_some() {
+            tokio::join!(self.end(&observation), unauthorized(observation.link(), observation.token.clone()));
+        }
+    }
+
+    /// Stops an observation and forgets it. Returns false if it had already been replaced or removed.
+    fn remove(&self, observation: &Arc<Observation>) -> bool {
+        observation.stop.cancel();
+        let key = observation.key();
+        let mut observations = self.observations.lock();
+        let is_current = observations.peek(&key).is_some_and(|current| Arc::ptr_eq(current, observation));
+        is_current && observations.pop(&key).is_some()
+    }
+
+    /// Stops an observation and deletes its subscription. If that fails, the entry stays, and the next job ends the subscription.
+    async fn end(&self, observation: &Arc<Observation>) {
+        observation.stop.cancel();
+        let Some(subscription) = observation.subscription.lock().clone() else { return };
+        let status =
+            self.ask(Method::Delete, subscription.clone(), &observation.entity, Body::None).await.status;
+        debug!(%subscription, ?status, "an observation has ended");
+        if matches!(status, StatusCode::Ok | StatusCode::NotFound) {
+            self.remove(observation);
+        }
+    }
+
+    /// Removes the observers of closed sessions and connections, also of resources that never change.
+    async fn sweep(self: Arc<Self>) {
+        loop {
+            sleep(SWEEP_EVERY).await;
+            let all: Vec<_> = self.observations.lock().iter().map(|(_, entry)| Arc::clone(entry)).collect();
+            for observation in all.iter().filter(|observation| observation.link().is_closed()) {
+                if self.remove(observation) && observation.contact.transport == Transport::Tcp {
+                    self.end(observation).await;
                 }
-                (None, _) => return Err(LinkError::Closed),
-            };
-            self.send(job, &contact, observer, is_last).await
-        };
-        if !is_own && job.is_for_holder {
-            return Delivery::elsewhere(job.job);
-        }
-        if !is_own && (is_last || contact.transport == Transport::Tcp) {
-            return end_of_subscription();
-        }
-        match timeout(limit, sending).await.unwrap_or(Err(LinkError::Silent)) {
-            Ok(delivery) => delivery,
-            Err(LinkError::Rejected) => {
-                self.observers.lock().pop(&job.contact);
-                end_of_subscription()
             }
-            Err(error) => Delivery::failed(job.job, error.to_string(), "unanswered"),
         }
     }
 
-    async fn send(
-        &self,
-        job: &DeliveryJob,
-        contact: &Contact,
-        mut observer: Observer,
-        is_last: bool,
-    ) -> Result<Delivery, LinkError> {
-        let is_latest =
-            self.tree.scl.local_path(&contact.path()).is_some_and(|target| instances_of(&target).is_some());
-        // Each new instance is a notification of its own.
-        let instances = if is_latest && !is_last {
-            instance_ids(job).into_iter().map(Some).collect()
-        } else {
-            vec![None]
-        };
-        for instance in instances {
-            let request = Request { message: contact.request(instance.as_deref()), number: None };
-            let mut response =
-                self.tree.answer(request, &observer.link, Some(&observer.entity)).await.message;
-            let state = state_of(&response);
-            if response.code.class() == 5 {
-                return Ok(Delivery::failed(
-                    job.job,
-                    format!("the resource was read with {}", response.code),
-                    "failed",
-                ));
-            }
-            let is_evicted = instance.is_some() && response.code == Code::NOT_FOUND;
-            if is_evicted || (state == observer.state && !is_last) {
-                continue;
-            }
-            let goes_on = response.code.is_success() && !is_last;
-            if goes_on {
-                mark(&mut response);
-            }
-            let mut notification =
-                Block { offset: 0, size: self.block_bytes, has_more: false }.cut(&response);
-            notification.token = observer.token.clone();
-            observer.link.confirm(notification).await?;
-            if !goes_on {
-                self.observers.lock().pop(&job.contact);
-                return Ok(Delivery::answered(job.job, http::StatusCode::GONE));
-            }
-            observer.state = state;
-            // It may have observed again meanwhile, with another token.
-            let mut observers = self.observers.lock();
-            match observers.peek_mut(&job.contact) {
-                Some(entry) => entry.state = observer.state.clone(),
-                None => drop(observers.put(job.contact.clone(), observer.clone())),
-            }
-        }
-        Ok(Delivery::answered(job.job, http::StatusCode::OK))
-    }
-
-    /// Sends a request to the subscriptions of the resource that a target is, or is a part of.
+    /// Sends a request to the subscriptions of the resource that a target is, or is a part of. Returns that collection and the
+    /// status of its response.
     async fn at_subscriptions<F: Future<Output = ResponsePrimitive>>(
         &self,
         target: &Path,
         ask: impl Fn(Path) -> F,
-    ) -> StatusCode {
+    ) -> Option<(Path, StatusCode)> {
         let instances = instances_of(target);
         let depth = if instances.is_some() { 0 } else { ATTRIBUTE_DEPTH };
         let resources =
             std::iter::successors(Some(instances.unwrap_or_else(|| target.clone())), Path::parent);
-        let mut status = StatusCode::NotFound;
         for resource in resources.take(1 + depth) {
-            let answer = ask(resource.child("subscriptions")).await;
-            status = answer.status;
+            let collection = resource.child("subscriptions");
+            let answer = ask(collection.clone()).await;
+            let status = answer.status;
             debug!(%resource, ?status, answer.info, "the subscription of an observer was asked for");
             if !matches!(status, StatusCode::NotFound | StatusCode::MethodNotAllowed | StatusCode::BadRequest)
             {
-                break;
+                return Some((collection, status));
             }
         }
-        status
+        None
     }
 
     async fn ask(&self, method: Method, target: Path, entity: &Entity, body: Body) -> ResponsePrimitive {
@@ -277,18 +299,19 @@ fn subscription(contact: &Contact, newest: &Body) -> Representation {
     subscription
 }
 
-/// Returns the names of the instances in a notify, the oldest first.
-fn instance_ids(job: &DeliveryJob) -> Vec<String> {
-    let Some(What::Representation(wire)) = &job.what else { return Vec::new() };
-    let collection = Representation::try_from(wire.clone())
-        .ok()
-        .and_then(|mut all| all.remove("contentInstanceCollection"));
-    let Some(Value::Struct(collection)) = collection else { return Vec::new() };
-    let id = |instance: &Value| match instance {
-        Value::Resource(instance) => instance.text("id").map(str::to_owned),
-        _ => None,
-    };
-    collection.all("contentInstance").filter_map(id).collect()
+/// Tells an observer that its credential is no longer valid. An error response ends the observation at the client (RFC 7641 3.2).
+async fn unauthorized(link: Link, token: Bytes) {
+    let mut notification = Message::diagnostic(Code::UNAUTHORIZED, "the credential is no longer valid");
+    notification.token = token;
+    if let Err(error) = link.confirm(notification).await {
+        debug!(peer = %link.address(), %error, "an observer did not acknowledge the end of its observation");
+    }
+}
+
+fn too_many_requests(excess: ResponsePrimitive) -> Message {
+    let mut response = Message::diagnostic(Code::TOO_MANY_REQUESTS, excess.info);
+    response.set_number(option::MAX_AGE, excess.retry_after_ms.unwrap_or_default().div_ceil(1_000));
+    response
 }
 
 fn state_of(response: &Message) -> Bytes {

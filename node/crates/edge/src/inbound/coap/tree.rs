@@ -9,8 +9,8 @@ use crate::{
 use banyan_binding::{
     Handler,
     coap::{Answer, Code, Link, Message, Request, mapping, option},
-    http::{RequestBody, Response},
-    identity::{Claims, Identification, Identity, Peer},
+    http::{RequestBody, Response, Unmetered},
+    identity::{Claims, CredentialRef, Identification, Identity, Peer},
 };
 use banyan_model::{Entity, Scl, primitive::ReferencePoint};
 use bytes::Bytes;
@@ -27,6 +27,13 @@ pub(super) struct Tree {
     for_applications: Arc<CountingService<WebService>>,
     /// For SCLs, whose requests are those of mId.
     for_scls: Arc<CountingService<WebService>>,
+}
+
+/// The sender of a request, and the credential that it has presented in the request.
+pub(super) struct Requester {
+    pub(super) entity: Entity,
+    pub(super) credential: CredentialRef,
+    pub(super) has_password: bool,
 }
 
 impl Tree {
@@ -62,29 +69,67 @@ impl Tree {
         }
     }
 
-    /// Returns the entity of a request that was answered with success.
+    /// Returns true if a plain peer may act as an entity without a credential: the edge is open, or knows the address.
+    pub(super) fn needs_no_credential(&self, link: &Link, entity: &Entity) -> bool {
+        !self.identity.is_proved() || self.proved_entity(link).as_ref() == Some(entity)
+    }
+
+    /// Returns the sender of a request; `None` if it cannot be identified.
     pub(super) async fn requester(
         &self,
         message: &Message,
         link: &Link,
         proved: Option<Entity>,
-    ) -> Option<Entity> {
-        if proved.is_some() {
-            return proved;
+    ) -> Option<Requester> {
+        if let Some(entity) = proved {
+            return Some(Requester { entity, credential: CredentialRef::default(), has_password: false });
         }
         let request = mapping::to_http(message).ok()?;
-        match self.identity.requester(&peer(link), &Claims::from(request.headers())).ok()? {
-            Identification::Known(entity) => Some(entity),
-            Identification::Token(claim) => self.identity.resolve(claim).await.ok(),
-        }
+        let claims = Claims::from(request.headers());
+        let peer = peer(link);
+        let entity = match self.identity.requester(&peer, &claims).ok()? {
+            Identification::Known(entity) => entity,
+            Identification::Token(claim) => self.identity.resolve(claim).await.ok()?,
+        };
+        let authorization = request.headers().get(header::AUTHORIZATION);
+        Some(Requester {
+            credential: self.identity.credential(&peer, &claims, &entity),
+            has_password: authorization.is_some_and(|value| value.as_bytes().starts_with(b"Basic ")),
+            entity,
+        })
     }
 
     pub(super) async fn answer(&self, request: Request, link: &Link, proved: Option<&Entity>) -> Answer {
+        match mapping::to_http(&request.message) {
+            Ok(translation) => self.answer_translation(request, translation, link, proved).await,
+            Err(refusal) => refusal.into(),
+        }
+    }
+
+    /// Answers a GET that does not count against the rate limits: it reads a notification, or has been counted already.
+    pub(super) async fn answer_unmetered(
+        &self,
+        message: Message,
+        link: &Link,
+        proved: Option<&Entity>,
+    ) -> Answer {
+        match mapping::to_http(&message) {
+            Ok(mut translation) => {
+                translation.extensions_mut().insert(Unmetered);
+                self.answer_translation(Request { message, number: None }, translation, link, proved).await
+            }
+            Err(refusal) => refusal.into(),
+        }
+    }
+
+    async fn answer_translation(
+        &self,
+        request: Request,
+        mut translation: http::Request<Bytes>,
+        link: &Link,
+        proved: Option<&Entity>,
+    ) -> Answer {
         let Request { message, number } = request;
-        let mut translation = match mapping::to_http(&message) {
-            Ok(translation) => translation,
-            Err(refusal) => return refusal.into(),
-        };
         if message.code != Code::GET && message.value(option::IF_MATCH).is_some() {
             match Box::pin(self.matching_tag(&message, &translation, link, proved)).await {
                 Ok(tag) => drop(translation.headers_mut().insert(header::IF_MATCH, tag)),

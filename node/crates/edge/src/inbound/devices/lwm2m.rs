@@ -13,6 +13,7 @@ mod values;
 use super::{Results, Sessions, Writer, stored::Tree};
 use crate::{
     config::millis,
+    guard::Guard,
     inbound::{ClusterContext, EdgeContext},
     metrics::Metrics,
     outbound::Delivery,
@@ -27,6 +28,7 @@ use banyan_management::lwm2m::{Registration, Resources};
 use banyan_model::{Entity, Path, Scl, Uri};
 use lru::LruCache;
 use parking_lot::Mutex;
+use registrations::short_name;
 use session::{Needs, Session};
 use std::{net::SocketAddr, num::NonZeroUsize, sync::Arc, time::Duration};
 use tokio::{sync::Semaphore, time::Instant};
@@ -46,6 +48,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(20);
 /// The management server for devices of LwM2M.
 pub(crate) struct LwM2m {
     client: Client,
+    guard: Arc<Guard>,
     scl: Scl,
     results: Results,
     writer: Arc<Writer>,
@@ -118,6 +121,7 @@ impl LwM2m {
         };
         Arc::new(LwM2m {
             client: client.clone(),
+            guard: Arc::clone(&edge.guard),
             scl: cluster.scl().clone(),
             results: Results::new(edge),
             writer: Writer::new(client.clone(), Arc::new(Sessions::new(false)), Arc::clone(metrics)),
@@ -154,6 +158,10 @@ impl LwM2m {
     ) -> Option<Answer> {
         let path = request.texts(option::URI_PATH);
         let path: Vec<&str> = path.iter().map(String::as_str).collect();
+        let payer = entity.clone().or_else(|| self.claimed_entity(&path, &request, link));
+        if !self.admits(link, payer.as_ref()) {
+            return None;
+        }
         let result = match (request.code, &path[..]) {
             (Code::POST, ["rd"]) => self.register(&request, link, entity).await,
             // The drafts had PUT.
@@ -169,6 +177,26 @@ impl LwM2m {
                 |why| tracing::warn!(source = %link.address(), why, "a device has to repeat its request"),
             )
             .ok()
+    }
+
+    /// Returns the device that a request without a key speaks for, at an open edge.
+    fn claimed_entity(&self, path: &[&str], request: &Message, link: &Link) -> Option<Entity> {
+        let device = match path {
+            ["rd", id] => self.device_of(id, None).ok()?,
+            ["dp"] => self.memory.lock().addresses.peek(&link.address())?.clone(),
+            _ => {
+                let query = request.texts(option::URI_QUERY);
+                let endpoint = query.iter().rev().find_map(|parameter| parameter.strip_prefix("ep="))?;
+                self.device_of(&short_name(endpoint), None).ok()?
+            }
+        };
+        Some(Entity(self.scl.address(&device)))
+    }
+
+    /// Counts a message against the rate limits. A device above a limit gets no response, so that it retransmits the message.
+    fn admits(&self, link: &Link, entity: Option<&Entity>) -> bool {
+        self.guard.count_source(link.address()).is_ok()
+            && entity.is_none_or(|entity| self.guard.count_entity(&self.scl, entity).is_ok())
     }
 
     /// Gives a device the tasks that wait for it, if its way is known here and it listens.

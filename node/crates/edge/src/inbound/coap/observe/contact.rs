@@ -2,7 +2,10 @@
 //!
 //! It is stored, so its parts keep their names.
 
-use banyan_binding::coap::{Code, Link, Message, mapping::entity_tag, option};
+use banyan_binding::{
+    coap::{Code, Link, Message, mapping::entity_tag, option},
+    identity::CredentialRef,
+};
 use banyan_model::{Entity, Uri, contact::OBSERVER_SCHEME};
 use bytes::Bytes;
 use data_encoding::HEXLOWER;
@@ -20,6 +23,8 @@ pub(super) struct Contact {
     accept: Option<u32>,
     /// Tells the observers of one target apart.
     owner: String,
+    /// The token of an observer over plain UDP, which the edge that resumes the observation has to check.
+    pub(super) credential: CredentialRef,
 }
 
 #[derive(PartialEq, Eq)]
@@ -52,12 +57,15 @@ impl Contact {
             query,
             accept: request.number(option::ACCEPT),
             owner,
+            credential: CredentialRef::default(),
         }
     }
 
-    /// Makes it the contact of an entity.
-    pub(super) fn of(self, entity: &Entity) -> Contact {
-        Contact { owner: hash(&format!("{} {}", entity.0, self.owner)), ..self }
+    /// Makes it the contact of an entity with the credential that may be stored.
+    pub(super) fn of(self, entity: &Entity, credential: Option<&CredentialRef>) -> Contact {
+        let is_resumable = matches!(self.transport, Transport::Udp { .. });
+        let credential = credential.filter(|_| is_resumable).cloned().unwrap_or_default();
+        Contact { owner: hash(&format!("{} {}", entity.0, self.owner)), credential, ..self }
     }
 
     pub(super) fn parse(text: &str) -> Option<Contact> {
@@ -85,12 +93,13 @@ impl Contact {
             query: all("query"),
             accept,
             owner: all("of").pop()?,
+            credential: CredentialRef::parse(&all("credential").pop().unwrap_or_default())?,
         })
     }
 
-    /// Returns the name of its subscription.
+    /// Returns the name of its subscription. The name stays the same if the observer renews its credential.
     pub(super) fn name(&self) -> String {
-        format!("observer-{}", hash(&self.to_string()))
+        format!("observer-{}", hash(&self.without_credential()))
     }
 
     /// Returns the address of what is observed.
@@ -115,10 +124,8 @@ impl Contact {
         self.accept.into_iter().for_each(|format| request.set_number(option::ACCEPT, format));
         request
     }
-}
 
-impl fmt::Display for Contact {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    fn without_credential(&self) -> String {
         let mut query = form_urlencoded::Serializer::new(String::new());
         let authority = match &self.transport {
             Transport::Udp { address, token } => {
@@ -131,7 +138,18 @@ impl fmt::Display for Contact {
         query.extend_pairs(self.segments.iter().map(|segment| ("path", segment)));
         query.extend_pairs(self.query.iter().map(|parameter| ("query", parameter)));
         query.extend_pairs(self.accept.map(|format| ("accept", format.to_string())));
-        write!(f, "{OBSERVER_SCHEME}://{authority}/?{}", query.append_pair("of", &self.owner).finish())
+        format!("{OBSERVER_SCHEME}://{authority}/?{}", query.append_pair("of", &self.owner).finish())
+    }
+}
+
+impl fmt::Display for Contact {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.without_credential())?;
+        if self.credential == CredentialRef::default() {
+            Ok(())
+        } else {
+            write!(f, "&credential={}", self.credential)
+        }
     }
 }
 

@@ -83,7 +83,7 @@ impl Session<'_> {
 }
 
 impl LwM2m {
-    /// Takes a notification. Returns false if it is not known here, or could not be stored.
+    /// Takes a notification. Returns false if it is not known here, is above a rate limit, or could not be stored.
     pub(crate) async fn notified(
         self: &Arc<Self>,
         mut notification: Message,
@@ -100,6 +100,9 @@ impl LwM2m {
             (sender == device.path).then_some((observation, device))
         };
         let Some((observation, device)) = look_up() else { return false };
+        if !self.admits(link, Some(&Entity(self.scl.address(&device.path)))) {
+            return false;
+        }
         let is_update = observation.path == update(&[3]);
         let (has_tasks, root) = {
             let mut contact = device.contact.lock();
