@@ -6,6 +6,7 @@
 //! `cargo chaos --help` tells how to run it; two tests run it for a short time.
 
 mod fault;
+mod feeds;
 mod group;
 mod instances;
 mod registers;
@@ -32,6 +33,8 @@ use crate::repeat::Seed;
 use crate::subscriber::Subscriber;
 pub use fault::Fault;
 use fault::Faults;
+use feeds::Feeds;
+pub use feeds::{CORRUPTING_RELAY, undetected_corruptions};
 use group::Group;
 use instances::Instances;
 use registers::Registers;
@@ -58,7 +61,7 @@ pub struct Options {
     pub length: Duration,
     /// Duration of a round before everything is checked.
     pub round: Duration,
-    /// A bug that is deliberately planted in the nodes.
+    /// A bug that is deliberately planted in the nodes, or [`CORRUPTING_RELAY`].
     pub planted: Option<&'static str>,
 }
 
@@ -73,17 +76,28 @@ pub async fn run(binaries: &Binaries, options: Options, seed: &Seed) -> Report {
         leader_return_ms: 1_500,
         disks: true,
         power_cuts: true,
-        planted,
+        mqtt: true,
+        onem2m: true,
+        coap: true,
+        planted: planted.filter(|name| *name != CORRUPTING_RELAY),
         lan: lan.clone(),
         ..Config::default()
     };
     let cluster = Cluster::start(binaries, config).await;
     let faults = Faults::new(seed.rng(u64::MAX), kinds, lan.clone());
-    let mut run = Run { cluster, faults, lan, seed, start: Instant::now(), report: Report::default() };
+    let mut run = Run {
+        cluster,
+        faults,
+        lan,
+        seed,
+        has_relays: planted == Some(CORRUPTING_RELAY),
+        start: Instant::now(),
+        report: Report::default(),
+    };
     while run.report.violations.is_empty() && (run.report.rounds == 0 || run.start.elapsed() < length) {
-        let until = Instant::now() + round.min(length.saturating_sub(run.start.elapsed()));
+        let duration = round.min(length.saturating_sub(run.start.elapsed()));
         // If a process never becomes ready or never answers, the round panics. That is a violation like any other.
-        let result = AssertUnwindSafe(run.round(until)).catch_unwind().await;
+        let result = AssertUnwindSafe(run.round(duration)).catch_unwind().await;
         if let Err(panic) = result {
             run.judge::<()>("availability", Err(reason(&*panic)));
         }
@@ -130,17 +144,17 @@ struct Run<'a> {
     faults: Faults,
     lan: Option<Arc<Lan>>,
     seed: &'a Seed,
+    /// True if the clients of the feeds connect through relays that corrupt values.
+    has_relays: bool,
     start: Instant,
     report: Report,
 }
 
 impl Run<'_> {
-    /// Starts all clients, injects faults, repairs them, and checks everything.
-    async fn round(&mut self, until: Instant) {
-        let subscriber = match &self.lan {
-            Some(lan) => Subscriber::start_at(&lan.host()).await,
-            None => Subscriber::start().await,
-        };
+    /// Starts all clients, injects faults for this duration, repairs them, and checks everything.
+    async fn round(&mut self, duration: Duration) {
+        let host = self.lan.as_ref().map_or("127.0.0.1".to_owned(), |lan| lan.host());
+        let subscriber = Subscriber::start_at(&host).await;
         let round = self.report.rounds;
         let start = Instant::now();
         let stop = Arc::new(AtomicBool::new(false));
@@ -151,8 +165,11 @@ impl Run<'_> {
         let few = Instances::start(&context, &subscriber, "few", Some(FEW)).await;
         let group = Group::start(&context).await;
         let rights = Rights::start(&context).await;
+        let feeds = Feeds::start(&context, &subscriber, &host, self.has_relays).await;
         let paths = ["register0", "register1", "all", "few", "keeper"].map(|name| context.application(name));
+        let paths: Vec<String> = paths.into_iter().chain(feeds.applications()).collect();
 
+        let until = Instant::now() + duration;
         while Instant::now() < until {
             self.faults.inject(&mut self.cluster, &paths).await;
         }
@@ -168,6 +185,8 @@ impl Run<'_> {
         group.end(self).await;
         rights.end(self).await;
         wait_for_placement(&self.cluster).await;
+        // After the last split or merge, so that the final values cross the final shard map.
+        feeds.end(self, &subscriber).await;
         let replicas = replicas_at_rest(&self.cluster).await;
         if let Some(bytes) = self.judge("replicas", replicas::check(&replicas)) {
             self.report.count_checked("replicas the same as the others", replicas.len());
@@ -182,8 +201,9 @@ impl Run<'_> {
     }
 
     /// Records a checker's verdict; returns its summary if there was no violation.
-    fn judge<T>(&mut self, checker: &'static str, verdict: Result<T, String>) -> Option<T> {
+    fn judge<T>(&mut self, checker: &str, verdict: Result<T, String>) -> Option<T> {
         let after = self.start.elapsed();
+        let checker = checker.to_owned();
         verdict.map_err(|what| self.report.violations.push(Violation { checker, what, after })).ok()
     }
 
@@ -249,6 +269,7 @@ async fn remove(cluster: &Cluster, round: u64) {
             (0..count).map(move |number| (format!("{name}{number}"), owner.to_owned()))
         });
     let own = ["register0", "register1", "register2", "register3", "all", "few", "owner", "keeper"];
+    let own = own.into_iter().chain(feeds::names());
     for (name, owner) in owned.chain(own.map(|name| (name.to_owned(), name.to_owned()))) {
         let mut device = cluster.device(&path_of(&owner));
         let path = path_of(&name);

@@ -11,7 +11,7 @@ mod files;
 mod processes;
 mod questions;
 
-pub use addresses::{Mid, free_ports};
+pub use addresses::{CoapAddresses, Mid, free_ports};
 pub use config::Config;
 pub use processes::Release;
 pub use questions::is_ready;
@@ -52,6 +52,10 @@ struct Member {
     mid: Mid,
     /// Address at which an edge takes MQTT.
     mqtt: String,
+    /// Addresses at which an edge listens for CoAP.
+    coap: CoapAddresses,
+    /// Address at which an edge listens for TR-069 and OMA DM.
+    managed_devices: String,
     /// Address at which a node accepts keys.
     handover: String,
     /// Network and place in which it runs.

@@ -1,9 +1,14 @@
-//! Clients of MQTT 3.1.1 by octets: one that waits for each acknowledgement, and one with a kept session.
+//! Clients of MQTT 3.1.1 by octets: one that waits for each acknowledgement, one with a kept session, and a
+//! [`Connection`] with QoS 1 and 2.
+
+mod connection;
 
 use std::io;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+
+pub use connection::{Connection, Login, Message, QoS};
 
 /// A client that publishes.
 #[derive(Debug)]

@@ -132,14 +132,19 @@ impl Writers {
 /// Returns the outcome of a request, derived from its response.
 pub fn judge(reply: &Result<crate::device::Reply, Error>) -> Answer {
     match reply {
-        Ok(reply) => match reply.status {
-            200..300 => Answer::Acknowledged,
-            // The request may still be carried out.
-            408 => Answer::Unknown("status 408".to_owned()),
-            status @ 400..500 => Answer::Refused(status),
-            status => Answer::Unknown(format!("status {status}")),
-        },
+        Ok(reply) => judge_status(reply.status),
         Err(error) => Answer::Unknown(error.to_string()),
+    }
+}
+
+/// Returns the outcome that an HTTP status stands for, or a CoAP code written as one.
+pub fn judge_status(status: u16) -> Answer {
+    match status {
+        200..300 => Answer::Acknowledged,
+        // The request may still be carried out.
+        408 => Answer::Unknown("status 408".to_owned()),
+        400..500 => Answer::Refused(status),
+        _ => Answer::Unknown(format!("status {status}")),
     }
 }
 

@@ -1,5 +1,6 @@
 //! A subscriber: an HTTP server that records every notify, and can answer slowly or with errors.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -109,6 +110,11 @@ impl Subscriber {
         let shared = Arc::clone(&state);
         let server = Server::start_at(address, move |request| record(request, Arc::clone(&shared))).await;
         Subscriber { server, state }
+    }
+
+    /// Returns the address at which it listens.
+    pub fn address(&self) -> SocketAddr {
+        self.server.authority.parse().expect("the address of a bound socket")
     }
 
     /// Returns a contact URI of this subscriber.

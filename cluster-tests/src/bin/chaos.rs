@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use banyan_storage::planted::Bug;
 use clap::{Parser, ValueEnum};
 use cluster_tests::binaries::{self, Binaries};
-use cluster_tests::chaos::{Fault, Options, Report, run};
+use cluster_tests::chaos::{CORRUPTING_RELAY, Fault, Options, Report, run, undetected_corruptions};
 use cluster_tests::repeat::Seed;
 
 /// Time limit for catching a planted bug, in total and per round.
@@ -35,21 +35,22 @@ struct Arguments {
     #[arg(long)]
     programs: Option<PathBuf>,
     /// Plant this bug in the nodes, or with `all` one bug after the other, and fail if it is not caught. The programs
-    /// must be built with debug assertions, as for the tests.
+    /// must be built with debug assertions, as for the tests. `corrupting-relay` puts a faulty relay between the clients
+    /// and the edges instead.
     #[arg(long, value_name = "BUG", value_parser = parse_planted)]
     planted: Option<PlantedBugs>,
 }
 
 #[derive(Clone)]
-struct PlantedBugs(Vec<Bug>);
+struct PlantedBugs(Vec<&'static str>);
 
 fn parse_planted(text: &str) -> Result<PlantedBugs, String> {
+    let names: Vec<&str> = Bug::ALL.into_iter().map(Bug::name).chain([CORRUPTING_RELAY]).collect();
     if text == "all" {
-        return Ok(PlantedBugs(Bug::ALL.into()));
+        return Ok(PlantedBugs(names));
     }
-    let names = || Bug::ALL.map(Bug::name).join(", ");
-    let bug = Bug::ALL.into_iter().find(|bug| bug.name() == text);
-    bug.map(|bug| PlantedBugs(vec![bug])).ok_or_else(|| format!("there are all, {}", names()))
+    let name = names.iter().find(|name| **name == text);
+    name.map(|name| PlantedBugs(vec![name])).ok_or_else(|| format!("there are all, {}", names.join(", ")))
 }
 
 #[tokio::main]
@@ -105,11 +106,10 @@ async fn keeps_promises(binaries: &Binaries, arguments: &Arguments, seed: u64) -
 }
 
 /// Runs with each bug until a checker detects it, and prints which one did.
-async fn catches(binaries: &Binaries, bugs: &[Bug], arguments: &Arguments, seed: u64) -> bool {
+async fn catches(binaries: &Binaries, bugs: &[&'static str], arguments: &Arguments, seed: u64) -> bool {
     let mut lines = Vec::new();
     let mut all = true;
-    for bug in bugs {
-        let name = bug.name();
+    for &name in bugs {
         let seed = Seed::new(
             seed,
             format!("cargo chaos --planted {name} --seed {seed}{}", arguments.further_options()),
@@ -120,7 +120,13 @@ async fn catches(binaries: &Binaries, bugs: &[Bug], arguments: &Arguments, seed:
         let start = Instant::now();
         let Report { violations, .. } = run(binaries, options, &seed).await;
         all &= !violations.is_empty();
-        let checkers = violations.iter().map(|violation| violation.checker).collect::<Vec<_>>();
+        if name == CORRUPTING_RELAY {
+            let undetected = undetected_corruptions(&violations);
+            all &= undetected.is_empty();
+            lines.extend(undetected.iter().map(|checker| format!("{name:<26} not caught by {checker}")));
+        }
+        let mut checkers = violations.iter().map(|violation| violation.checker.as_str()).collect::<Vec<_>>();
+        checkers.dedup();
         let what = violations.first().and_then(|violation| violation.what.lines().next()).unwrap_or_default();
         lines.push(if checkers.is_empty() {
             format!("{name:<26} not caught in {:.0} s", start.elapsed().as_secs_f64())

@@ -18,6 +18,8 @@ use crate::lan::Lan;
 const LEAVES_WITHIN: Duration = Duration::from_secs(20);
 /// Maximum error of a clock, ahead or behind: more than the 15 minutes for which the reply table remembers a session.
 const CLOCK_WRONG_S: i64 = 40 * 60;
+/// Number of times that a split or merge is requested again while the directory is unavailable.
+const RESHAPE_RETRIES: usize = 6;
 
 /// A kind of fault. Each kind is injected once, in an order that depends on the seed, before any is repeated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
@@ -34,6 +36,8 @@ pub enum Fault {
     KillAllNodes,
     /// An edge is killed.
     KillEdge,
+    /// An edge is frozen: its connections stay open, and it acts on old requests when it continues.
+    FreezeEdge,
     /// A node exits because one sync fails.
     FailSync,
     /// A node exits because there is no space for a write.
@@ -77,7 +81,7 @@ pub enum Fault {
 
 impl Fault {
     /// Faults that are possible on every machine.
-    pub const OF_PROCESSES: [Fault; 20] = [
+    pub const OF_PROCESSES: [Fault; 21] = [
         Fault::DrainNode,
         Fault::DrainNode,
         Fault::SplitShard,
@@ -90,6 +94,7 @@ impl Fault {
         Fault::FreezeLeaderKillNode,
         Fault::KillAllNodes,
         Fault::KillEdge,
+        Fault::FreezeEdge,
         Fault::FailSync,
         Fault::FullDisk,
         Fault::SlowDisks,
@@ -189,6 +194,13 @@ impl Faults {
                 cluster.kill_edge(self.rng.random_range(0..cluster.edges().len()));
                 self.pause(0..1_000).await;
             }
+            Fault::FreezeEdge => {
+                let edge = self.rng.random_range(0..cluster.edges().len());
+                cluster.signal_edge(edge, Signal::Stop);
+                // Often longer than clients wait, so that they continue at the other edge.
+                self.pause(2_000..8_000).await;
+                cluster.signal_edge(edge, Signal::Continue);
+            }
             Fault::FailSync | Fault::FullDisk => {
                 let node = self.rng.random_range(0..cluster.len());
                 let before = cluster.disk(node).injected();
@@ -271,10 +283,22 @@ impl Faults {
     /// Asks to split or merge a shard. That is refused while the shard moves, for example.
     async fn reshape(&mut self, cluster: &Cluster, what: &str) {
         let directory = cluster.directory().await.expect("the nodes are ready");
-        let shard = directory.shards.choose(&mut self.rng).expect("there are shards");
+        // The first shard has none below it to be merged into.
+        let skipped = usize::from(what == "merge" && directory.shards.len() > 1);
+        let shard = directory.shards[skipped..].choose(&mut self.rng).expect("there are shards");
         let number = shard.shard.to_string();
         let node = self.rng.random_range(0..cluster.len());
-        match cluster.ctl(&["shard", what, &number, "--wait-s", "0"], node).await {
+        let words = ["shard", what, &number, "--wait-s", "0"];
+        let mut result = cluster.ctl(&words, node).await;
+        for attempt in 1..=RESHAPE_RETRIES {
+            // The directory may be electing a leader.
+            if !result.as_ref().is_err_and(|why| why.contains("unavailable")) {
+                break;
+            }
+            tokio::time::sleep(Duration::from_millis(500)).await;
+            result = cluster.ctl(&words, (node + attempt) % cluster.len()).await;
+        }
+        match result {
             Ok(done) => eprint!("{done}"),
             Err(why) => eprintln!("shard {number} is left as it is: {}", why.trim()),
         }

@@ -72,7 +72,7 @@ impl Tally {
 #[derive(Clone, Debug)]
 pub struct Violation {
     /// Name of the checker that detected it.
-    pub checker: &'static str,
+    pub checker: String,
     /// Description.
     pub what: String,
     /// Time since the start of the run.
@@ -87,11 +87,11 @@ pub struct Report {
     /// Number of checked rounds.
     pub rounds: u64,
     /// Tallies by kind of operation.
-    pub operations: BTreeMap<&'static str, Tally>,
+    pub operations: BTreeMap<String, Tally>,
     /// Number of faults by kind.
     pub faults: BTreeMap<String, u64>,
     /// Number of items that each checker has compared.
-    pub checked: BTreeMap<&'static str, u64>,
+    pub checked: BTreeMap<String, u64>,
     /// Longest time from the last fault of a round until everything was served through every edge.
     pub serves_after: Duration,
     /// Resident memory, in the last round and at most: of the largest node, and of this program.
@@ -103,18 +103,18 @@ pub struct Report {
 }
 
 impl Report {
-    pub(super) fn count(&mut self, kind: &'static str, tally: Tally) {
-        self.operations.entry(kind).or_default().join(tally);
+    pub(super) fn count(&mut self, kind: &str, tally: Tally) {
+        self.operations.entry(kind.to_owned()).or_default().join(tally);
     }
 
-    pub(super) fn count_checked(&mut self, what: &'static str, count: usize) {
-        *self.checked.entry(what).or_default() += count as u64;
+    pub(super) fn count_checked(&mut self, what: &str, count: usize) {
+        *self.checked.entry(what.to_owned()).or_default() += count as u64;
     }
 
     /// Fails if an operation was refused that should not be.
     pub(super) fn check_refusals(&self) -> Result<(), String> {
         // A change of a right is refused if the previous one was carried out without a response.
-        let refusals = self.operations.iter().filter(|(kind, tally)| tally.refused > 0 && **kind != RIGHT);
+        let refusals = self.operations.iter().filter(|(kind, tally)| tally.refused > 0 && *kind != RIGHT);
         let refusals: Vec<String> =
             refusals.map(|(kind, tally)| format!("{kind}: {:?}", tally.reasons)).collect();
         if refusals.is_empty() { Ok(()) } else { Err(refusals.join("\n")) }
@@ -146,7 +146,7 @@ impl fmt::Display for Report {
         }
         writeln!(f, "\nchecked")?;
         for (what, count) in checked {
-            writeln!(f, "  {what:<40}{count:>9}")?;
+            writeln!(f, "  {what:<56}{count:>9}")?;
         }
         writeln!(f, "\nserves everywhere at most {serves_after:.1?} after a round's last fault")?;
         let [(node, node_most), (this, this_most)] = resident.map(|(last, most)| (last >> 20, most >> 20));

@@ -21,6 +21,17 @@ pub struct Mid {
     pub https: String,
 }
 
+/// Addresses of an edge's CoAP listeners, whether they are configured or not.
+#[derive(Clone, Debug, Default)]
+pub struct CoapAddresses {
+    /// Plain UDP.
+    pub udp: String,
+    /// Plain TCP.
+    pub tcp: String,
+    /// DTLS with pre-shared keys.
+    pub dtls: String,
+}
+
 impl Cluster {
     /// HTTP addresses of the edges.
     pub fn edges(&self) -> Vec<String> {
@@ -40,6 +51,16 @@ impl Cluster {
     /// Returns the address at which an edge takes MQTT, even if that is not configured.
     pub fn mqtt(&self, edge: usize) -> &str {
         &self.edges[edge].mqtt
+    }
+
+    /// Returns the addresses at which an edge listens for CoAP.
+    pub fn coap(&self, edge: usize) -> &CoapAddresses {
+        &self.edges[edge].coap
+    }
+
+    /// Returns the address at which an edge listens for TR-069 and OMA DM, even if that is not configured.
+    pub fn managed_devices(&self, edge: usize) -> &str {
+        &self.edges[edge].managed_devices
     }
 
     /// gRPC addresses of the nodes.

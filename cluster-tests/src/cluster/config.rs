@@ -59,6 +59,13 @@ pub struct Config {
     pub mqtt: bool,
     /// Makes edges answer oneM2M, too, under its default names. Default: no.
     pub onem2m: bool,
+    /// Makes edges listen for CoAP and LwM2M: [`Cluster::coap`](super::Cluster::coap). Default: no.
+    pub coap: bool,
+    /// Makes edges listen for TR-069 and OMA DM: [`Cluster::managed_devices`](super::Cluster::managed_devices). Default:
+    /// no.
+    pub managed_devices: bool,
+    /// Further lines for the edges' section `[coap]`. Default: none.
+    pub coap_settings: String,
     /// Folder with `edge.pem`, `edge.key`, `ca.pem` and `crl.pem`: edges also listen for devices with certificates, and
     /// for applications with certificates over HTTPS. Default: they do not. Needs `keys`.
     pub devices: Option<PathBuf>,
@@ -113,6 +120,9 @@ impl Default for Config {
             mid_address: "127.0.0.1".to_owned(),
             mqtt: false,
             onem2m: false,
+            coap: false,
+            managed_devices: false,
+            coap_settings: String::new(),
             devices: None,
             handover: None,
             mutual: None,

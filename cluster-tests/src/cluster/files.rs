@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::{Cluster, Config, Member, Mid, Release, free_ports};
+use super::{Cluster, CoapAddresses, Config, Member, Mid, Release, free_ports};
 use crate::binaries::Binaries;
 use crate::disk::Disk;
 
@@ -31,7 +31,7 @@ impl Cluster {
         };
         std::fs::create_dir_all(&folder).expect("the cluster's folder can be written");
         let all = config.nodes + config.spares;
-        let ports = free_ports(3 * all + 7 * config.edges);
+        let ports = free_ports(3 * all + 11 * config.edges);
         let mut addresses = ports.iter().map(|port| format!("127.0.0.1:{port}"));
         let mut take = |count: usize| addresses.by_ref().take(count).collect::<Vec<_>>();
         let place = |first: usize, addresses: Vec<String>| -> Vec<String> {
@@ -58,7 +58,8 @@ impl Cluster {
                 Mid { psk, bootstrap: next(), tls: next(), https: next() }
             })
             .collect();
-        let mqtt = take(config.edges);
+        let [mqtt, coap_udp, coap_tcp, coap_dtls, managed_devices] =
+            std::array::from_fn(|_| place(all, take(config.edges)));
         if config.keys {
             std::fs::write(folder.join(KEK), "5a".repeat(32)).expect("the cluster's folder can be written");
         }
@@ -78,6 +79,8 @@ impl Cluster {
                     address,
                     mid: Mid::default(),
                     mqtt: String::new(),
+                    coap: CoapAddresses::default(),
+                    managed_devices: String::new(),
                     handover: String::new(),
                     place: None,
                     disk: None,
@@ -117,9 +120,21 @@ impl Cluster {
                 if config.mqtt {
                     text.push_str(&format!("\n[mqtt]\nlisten = {:?}\n", mqtt[i]));
                 }
+                let coap = CoapAddresses {
+                    udp: coap_udp[i].clone(),
+                    tcp: coap_tcp[i].clone(),
+                    dtls: coap_dtls[i].clone(),
+                };
+                if config.coap {
+                    text.push_str(&coap_config(&coap, &config.coap_settings));
+                }
+                let managed_devices = managed_devices[i].clone();
+                if config.managed_devices {
+                    text.push_str(&format!("\n[devices]\nlisten = {managed_devices:?}\n"));
+                }
                 let edge = member(format!("edge-{i}"), &binaries.edge, &[], text, &edge_admin[i], &http[i]);
                 let place = config.lan.clone().map(|lan| (lan, all + i));
-                Member { mid: mids[i].clone(), mqtt: mqtt[i].clone(), place, ..edge }
+                Member { mid: mids[i].clone(), mqtt: mqtt[i].clone(), coap, managed_devices, place, ..edge }
             })
             .collect();
         Cluster { nodes, edges, config, folder, temporary }
@@ -255,6 +270,10 @@ fn edge_config(config: &Config, http: &str, admin: &str, nodes: &[String], mid: 
         ));
     }
     text
+}
+
+fn coap_config(CoapAddresses { udp, tcp, dtls }: &CoapAddresses, settings: &str) -> String {
+    format!("\n[coap]\nlisten = {udp:?}\nlisten_tcp = {tcp:?}\nlisten_dtls = {dtls:?}\n{settings}\n")
 }
 
 /// Returns the settings for connections inside the cluster: plain text, or a table with the files of this role.

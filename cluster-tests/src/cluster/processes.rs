@@ -123,6 +123,15 @@ impl Cluster {
         process.signal(signal).expect("a running child takes a signal");
     }
 
+    /// Sends a signal to an edge, for example to freeze it or let it continue.
+    ///
+    /// # Panics
+    /// It does not run.
+    pub fn signal_edge(&mut self, index: usize, signal: Signal) {
+        let process = self.edges[index].process.as_ref().expect("only a running edge receives a signal");
+        process.signal(signal).expect("a running child receives a signal");
+    }
+
     /// Asks a node to stop in order and waits until it has ended.
     ///
     /// # Panics

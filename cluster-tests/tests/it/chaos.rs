@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use cluster_tests::binaries;
-use cluster_tests::chaos::{Fault, Options, STEPS_MAX, run};
+use cluster_tests::chaos::{CORRUPTING_RELAY, Fault, Options, STEPS_MAX, run, undetected_corruptions};
 use cluster_tests::invariant::linear::{self, Action, Failure, Operation};
 use cluster_tests::repeat::{Seed, value_of};
 
@@ -24,6 +24,29 @@ fn promises_are_kept_whoever_does_not_hear_whom() {
     let seed = Seed::of("chaos::promises_are_kept_whoever_does_not_hear_whom");
     let others = [Fault::KillLeader, Fault::DrainNode];
     chaos(&seed, Fault::OF_LINES.into_iter().chain(others).collect());
+}
+
+/// A short run draws only a few of all faults, so those that affect subscribers most have a run of their own.
+#[test]
+fn subscribers_miss_nothing_while_shards_change_and_edges_fail() {
+    let seed = Seed::of("chaos::subscribers_miss_nothing_while_shards_change_and_edges_fail");
+    chaos(
+        &seed,
+        vec![Fault::MergeShards, Fault::MergeShards, Fault::SplitShard, Fault::FreezeEdge, Fault::KillEdge],
+    );
+}
+
+#[test]
+fn the_checker_of_every_protocol_detects_a_corrupting_relay() {
+    let seed = Seed::of("chaos::the_checker_of_every_protocol_detects_a_corrupting_relay");
+    alone(Duration::from_secs(240), || async {
+        let round = Duration::from_secs(1);
+        let options =
+            Options { kinds: vec![Fault::SlowDisks], length: round, round, planted: Some(CORRUPTING_RELAY) };
+        let report = run(binaries::build(), options, &seed).await;
+        let undetected = undetected_corruptions(&report.violations);
+        assert!(undetected.is_empty(), "{undetected:?} detected nothing:\n{report}");
+    });
 }
 
 fn chaos(seed: &Seed, kinds: Vec<Fault>) {

@@ -1,0 +1,399 @@
+//! The subscribers of the feeds. Each records what it receives and recovers from a fault as its protocol prescribes.
+
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::{Duration, Instant};
+
+use banyan_binding::coap::{Code, Kind as MessageKind, Message, option};
+use bytes::Bytes;
+use parking_lot::Mutex;
+use rand::RngExt;
+use rand::rngs::StdRng;
+use tokio::net::{TcpStream, UdpSocket};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use super::clients::{Client, HOST, Protocol, coap_request, value_at};
+use super::relay::{Corruption, Edge, Routes};
+use super::{DELAY, Feed};
+use crate::chaos::round_context::{RoundContext, is_running, until_success};
+use crate::invariant::deliveries::Subscription;
+use crate::mqtt::{Connection, Login, QoS};
+use crate::oracle::Answer;
+use crate::sse::EventStream;
+use crate::subscriber::Subscriber;
+
+/// Timeout for a connection and its subscription. A persistent session first waits for its previous connection to end.
+const OPENS_WITHIN: Duration = Duration::from_secs(10);
+/// Time for which the client of a persistent session stays away after it has left.
+const AWAY: Duration = Duration::from_millis(1_500);
+/// Interval at which a CoAP observer repeats its registration until it has a response.
+const REGISTER_AGAIN: Duration = Duration::from_secs(2);
+
+/// A way to subscribe.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// A wildcard subscription that ends with its connection.
+    MqttClean,
+    /// A wildcard subscription whose client often disconnects, and continues at the other edge.
+    MqttPersistent(QoS),
+    /// A live stream of readings for each feed, resumed with `Last-Event-ID`.
+    Events,
+    /// A subscription with an HTTP target for each feed.
+    Onem2m,
+    /// An observation over UDP for each feed.
+    CoapObserve,
+}
+
+impl Kind {
+    /// In the order in which they start. The persistent sessions are last, so that the writers start while they are away.
+    pub(super) const ALL: [Kind; 6] = [
+        Kind::Events,
+        Kind::CoapObserve,
+        Kind::Onem2m,
+        Kind::MqttClean,
+        Kind::MqttPersistent(QoS::AtLeastOnce),
+        Kind::MqttPersistent(QoS::ExactlyOnce),
+    ];
+
+    fn name(self) -> &'static str {
+        match self {
+            Kind::MqttClean => "mqtt-clean",
+            Kind::MqttPersistent(QoS::AtLeastOnce) => "mqtt-persistent-qos1",
+            Kind::MqttPersistent(QoS::ExactlyOnce) => "mqtt-persistent-qos2",
+            Kind::Events => "sse",
+            Kind::Onem2m => "onem2m",
+            Kind::CoapObserve => "coap-observe",
+        }
+    }
+
+    pub(super) fn checker(self) -> String {
+        format!("{} subscriber", self.name())
+    }
+}
+
+/// The subscriptions of one client, oldest first. Only a clean MQTT session ever has more than one.
+#[derive(Clone, Default)]
+struct Log(Arc<Mutex<Vec<LoggedSubscription>>>);
+
+struct LoggedSubscription {
+    confirmed_at: Instant,
+    is_open: bool,
+    /// Each value with the topic of its feed.
+    received: Vec<(String, String)>,
+}
+
+impl Log {
+    /// Records that the server has confirmed a subscription, unless one is open already.
+    fn open(&self) {
+        if !self.is_open() {
+            let confirmed_at = Instant::now();
+            self.0.lock().push(LoggedSubscription { confirmed_at, is_open: true, received: Vec::new() });
+        }
+    }
+
+    fn is_open(&self) -> bool {
+        self.0.lock().last().is_some_and(|last| last.is_open)
+    }
+
+    fn close(&self) {
+        if let Some(last) = self.0.lock().last_mut() {
+            last.is_open = false;
+        }
+    }
+
+    fn record(&self, topic: String, value: String) {
+        self.0.lock().last_mut().expect("values follow a confirmation").received.push((topic, value));
+    }
+}
+
+/// All subscribers of a round. Dropping this value stops them.
+pub(super) struct Subscribers {
+    started_at: Instant,
+    /// The kind of each client, and the feed that it follows unless it follows all.
+    logs: Vec<(Kind, Option<Protocol>, Log)>,
+    persistent_ids: Vec<String>,
+    tasks: JoinSet<()>,
+}
+
+impl Subscribers {
+    /// Returns when every subscription is confirmed.
+    pub(super) async fn start(
+        context: &RoundContext<'_>,
+        feeds: &[Feed],
+        server: &Subscriber,
+        routes: &mut Routes,
+    ) -> Subscribers {
+        let mut all = Subscribers {
+            started_at: Instant::now(),
+            logs: Vec::new(),
+            persistent_ids: Vec::new(),
+            tasks: JoinSet::new(),
+        };
+        for kind in Kind::ALL {
+            let followed = match kind {
+                Kind::MqttClean | Kind::MqttPersistent(_) => vec![None],
+                _ => feeds.iter().map(Some).collect(),
+            };
+            for feed in followed {
+                let log = Log::default();
+                let number = all.logs.len();
+                all.logs.push((kind, feed.map(|feed| feed.protocol), log.clone()));
+                let mut edges = routes.edges_for_client(Corruption::SkipsDelivery);
+                let first = number % edges.len();
+                edges.rotate_left(first);
+                match (kind, feed.cloned()) {
+                    (Kind::Events, Some(feed)) => drop(all.tasks.spawn(follow_events(feed, edges, log))),
+                    (Kind::CoapObserve, Some(feed)) => {
+                        drop(all.tasks.spawn(observe(feed, edges[0].coap, log)))
+                    }
+                    (_, Some(feed)) => {
+                        let target = routes.tcp(server.address(), Corruption::SkipsDelivery);
+                        subscribe_onem2m(&feed, edges, target).await;
+                        log.open();
+                    }
+                    (_, None) => {
+                        let client_id = format!("r{}-{}", context.round, kind.name());
+                        all.persistent_ids.extend((kind != Kind::MqttClean).then(|| client_id.clone()));
+                        let filter = format!("+/{}", feeds[0].container);
+                        let rng = context.rng(900 + number as u64);
+                        let stop = Arc::clone(&context.stop);
+                        all.tasks
+                            .spawn(MqttSubscriber { kind, client_id, filter, log, rng, stop }.run(edges));
+                    }
+                }
+            }
+        }
+        all.wait_until_subscribed().await;
+        all
+    }
+
+    /// Waits until every client has an open subscription, so that it is promised the next value.
+    pub(super) async fn wait_until_subscribed(&self) {
+        until_success("subscribing", async || match self.logs.iter().find(|(.., log)| !log.is_open()) {
+            Some((kind, ..)) => Err(format!("the {} has no subscription", kind.checker())),
+            None => Ok(()),
+        })
+        .await;
+    }
+
+    /// Returns what the subscriptions of one kind have delivered of a feed so far.
+    pub(super) fn subscriptions(&self, kind: Kind, feed: &Feed, server: &Subscriber) -> Vec<Subscription> {
+        let is_wanted = |(own, protocol, _): &&(Kind, Option<Protocol>, Log)| {
+            *own == kind && protocol.is_none_or(|protocol| protocol == feed.protocol)
+        };
+        let (.., log) = self.logs.iter().find(is_wanted).expect("every kind follows every feed");
+        let topic = feed.topic();
+        let subscription = |logged: &LoggedSubscription| {
+            let of_feed = logged.received.iter().filter(|(own, _)| *own == topic);
+            Subscription {
+                stale_before: self.started_at,
+                confirmed_at: logged.confirmed_at,
+                is_open: logged.is_open,
+                is_exactly_once: kind == Kind::Events,
+                received: match kind {
+                    Kind::Onem2m => notified(server, feed),
+                    _ => of_feed.map(|(_, value)| value.clone()).collect(),
+                },
+            }
+        };
+        log.0.lock().iter().map(subscription).collect()
+    }
+
+    /// Stops the clients, and ends their persistent sessions at this edge.
+    pub(super) async fn end(mut self, mqtt: &str) {
+        self.tasks.shutdown().await;
+        for client_id in &self.persistent_ids {
+            let login = Login { client_id, is_persistent: false, keep_alive_s: 0 };
+            until_success("ending an MQTT session", async || {
+                let connect = async { Connection::open(TcpStream::connect(mqtt).await?, login).await };
+                within(connect).await.map(drop).map_err(|error| error.to_string())
+            })
+            .await;
+        }
+    }
+}
+
+async fn within<T>(opening: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    timeout(OPENS_WITHIN, opening).await?
+}
+
+/// Prints a failure that a fault does not explain. The checker then reports the values that are missing.
+fn report_unexpected(client: &str, result: io::Result<()>) {
+    if let Some(error) = result.err().filter(|error| error.kind() == io::ErrorKind::InvalidData) {
+        eprintln!("{client}: {error}");
+    }
+}
+
+struct MqttSubscriber {
+    kind: Kind,
+    client_id: String,
+    filter: String,
+    log: Log,
+    rng: StdRng,
+    stop: Arc<AtomicBool>,
+}
+
+impl MqttSubscriber {
+    async fn run(mut self, edges: Vec<Edge>) {
+        for edge in edges.iter().cycle() {
+            let result = self.connect(edge.mqtt).await;
+            let has_left = result.is_ok();
+            report_unexpected(&self.client_id, result);
+            if self.kind == Kind::MqttClean {
+                self.log.close();
+            }
+            sleep(if has_left { AWAY } else { DELAY }).await;
+        }
+    }
+
+    /// Receives messages until the connection breaks or the client leaves.
+    async fn connect(&mut self, edge: SocketAddr) -> io::Result<()> {
+        let (is_persistent, qos) = match self.kind {
+            Kind::MqttPersistent(qos) => (true, qos),
+            _ => (false, QoS::AtLeastOnce),
+        };
+        let is_new = !self.log.is_open();
+        let login = Login { client_id: &self.client_id, is_persistent, keep_alive_s: 0 };
+        let mut connection = within(async {
+            let mut connection = Connection::open(TcpStream::connect(edge).await?, login).await?;
+            if !is_new && !connection.has_session {
+                eprintln!("{}: the server has lost the session", self.client_id);
+            }
+            if is_new || !connection.has_session {
+                connection.subscribe(&self.filter, qos).await?;
+            }
+            Ok(connection)
+        })
+        .await?;
+        self.log.open();
+        // A new session leaves at its first retained message, before the server has seen any acknowledgement.
+        let stay_ms = if is_new { 0 } else { self.rng.random_range(1_000..8_000) };
+        let leaves_at = Instant::now() + Duration::from_millis(stay_ms);
+        loop {
+            let message = connection.receive().await?;
+            if is_persistent && Instant::now() >= leaves_at && is_running(&self.stop) {
+                // The message is neither recorded nor acknowledged, so the session must deliver it again.
+                return Ok(());
+            }
+            self.log.record(message.topic.clone(), message.payload.clone());
+            connection.acknowledge(&message).await?;
+        }
+    }
+}
+
+async fn follow_events(feed: Feed, edges: Vec<Edge>, log: Log) {
+    let mut last_id = None;
+    for edge in edges.iter().cycle() {
+        let result = read_events(&feed, edge.http, &mut last_id, &log).await;
+        report_unexpected(&format!("live stream of {}", feed.topic()), result);
+        sleep(DELAY).await;
+    }
+}
+
+async fn read_events(
+    feed: &Feed,
+    edge: SocketAddr,
+    last_id: &mut Option<String>,
+    log: &Log,
+) -> io::Result<()> {
+    let resume = last_id.as_ref().map(|id| format!("last-event-id: {id}\r\n")).unwrap_or_default();
+    let request = format!(
+        "GET {}/readings HTTP/1.1\r\nhost: {HOST}\r\nfrom: {}\r\naccept: text/event-stream\r\n{resume}\r\n",
+        feed.path(),
+        feed.owner()
+    );
+    let mut events =
+        within(async { EventStream::open(TcpStream::connect(edge).await?, request.as_bytes()).await })
+            .await?;
+    if events.status != 408 && (400..500).contains(&events.status) {
+        return Err(io::Error::new(io::ErrorKind::InvalidData, events.head));
+    }
+    while let Some(event) = events.next().await? {
+        // The first event has only an id, from which another edge can resume.
+        if let Some(id) = event.id {
+            *last_id = Some(id);
+            log.open();
+        }
+        if let Some(name) = event.name {
+            return Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                format!("event {name}: {:?}", event.data),
+            ));
+        }
+        for line in event.data {
+            log.record(feed.topic(), value_at(&line, "/value"));
+        }
+    }
+    Ok(())
+}
+
+async fn subscribe_onem2m(feed: &Feed, edges: Vec<Edge>, target: SocketAddr) {
+    let mut client = Client::new(Protocol::Onem2m, edges);
+    let url = format!("http://{target}/{}", feed.topic());
+    until_success("a oneM2M subscription", async || match client.subscribe_onem2m(feed, &url).await {
+        // An earlier request succeeded without a response.
+        Answer::Acknowledged | Answer::Refused(409) => Ok(()),
+        answer => Err(format!("{answer:?}")),
+    })
+    .await;
+}
+
+/// Returns the values in the oneM2M notifications of a feed. Verification requests and new subscriptions are skipped.
+fn notified(server: &Subscriber, feed: &Feed) -> Vec<String> {
+    let notifications = server.received(&format!("/{}", feed.topic()));
+    let events = notifications.iter().filter(|notification| notification.body.contains("\"m2m:cin\""));
+    events.map(|notification| value_at(&notification.body, "/m2m:sgn/nev/rep/m2m:cin/con")).collect()
+}
+
+async fn observe(feed: Feed, edge: SocketAddr, log: Log) {
+    if let Err(error) = receive_notifications(&feed, edge, &log).await {
+        eprintln!("observer of {}: {error}", feed.topic());
+    }
+}
+
+/// Registers once and never again, because the observation must survive its edge. The socket is not connected: another
+/// edge continues from its own address.
+async fn receive_notifications(feed: &Feed, edge: SocketAddr, log: &Log) -> io::Result<()> {
+    let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).await?;
+    let mut registration = coap_request(Code::GET, feed, "contentInstances/latest/content");
+    registration.set_number(option::OBSERVE, 0);
+    registration.token = Bytes::from_static(b"feed");
+    socket.send_to(&registration.to_datagram(), edge).await?;
+    let mut buffer = [0; 2_048];
+    loop {
+        let Ok(received) = timeout(REGISTER_AGAIN, socket.recv_from(&mut buffer)).await else {
+            if !log.is_open() {
+                socket.send_to(&registration.to_datagram(), edge).await?;
+            }
+            continue;
+        };
+        let (length, source) = received?;
+        let message = Message::from_datagram(Bytes::copy_from_slice(&buffer[..length]));
+        let message =
+            message.map_err(|_| io::Error::other(format!("malformed message {:02x?}", &buffer[..length])))?;
+        if message.kind == MessageKind::Confirmable {
+            let mut reply = Message::new(Code::EMPTY);
+            reply.id = message.id;
+            // An empty message is the ping with which an edge verifies the address.
+            reply.kind =
+                if message.code == Code::EMPTY { MessageKind::Reset } else { MessageKind::Acknowledgement };
+            socket.send_to(&reply.to_datagram(), source).await?;
+        }
+        if message.code == Code::CONTENT && message.value(option::OBSERVE).is_some() {
+            log.open();
+            log.record(feed.topic(), String::from_utf8_lossy(&message.payload).into_owned());
+        } else if message.code != Code::EMPTY {
+            if log.is_open() {
+                return Err(io::Error::other(format!(
+                    "the edge ended the observation with {}",
+                    message.code
+                )));
+            }
+            // The registration failed, so the next one is a new request and not a retransmission.
+            registration.id += 1;
+        }
+    }
+}
