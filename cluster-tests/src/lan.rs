@@ -6,6 +6,7 @@
 //! delays and reorders some outgoing ones. Implemented with `ip` and `tc` (iproute2) and `nft` (nftables), as root.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -19,6 +20,9 @@ const OWN: &str = "eth0";
 /// Rate of delayed packets on a bad link: each counts as at least 4,000 octets, so they leave at intervals of 32 ms.
 const SLOW: [&str; 10] = ["htb", "rate", "1mbit", "burst", "1", "cburst", "1", "mpu", "4000", "quantum"];
 
+/// Number of addresses for guests. The places have the addresses below them.
+pub const GUEST_ADDRESSES: usize = 200;
+
 /// The bridge and its places. Dropping this value removes them.
 #[derive(Debug)]
 pub struct Lan {
@@ -28,6 +32,23 @@ pub struct Lan {
     network: String,
     dropped_routes: Mutex<BTreeSet<(usize, usize)>>,
     bad_places: Mutex<BTreeSet<usize>>,
+}
+
+/// A temporary address of this machine. Once it is dropped, its sockets neither send nor receive, and their peers get
+/// no FIN, no RST and no ICMP error.
+#[derive(Debug)]
+pub struct Guest<'a> {
+    lan: &'a Lan,
+    /// The source address for the clients.
+    pub address: IpAddr,
+}
+
+impl Drop for Guest<'_> {
+    fn drop(&mut self) {
+        if let Err(why) = ip(&["addr", "del", &format!("{}/32", self.address), "dev", &self.lan.bridge]) {
+            eprintln!("the address {} was not removed: {why}", self.address);
+        }
+    }
 }
 
 impl Lan {
@@ -86,6 +107,17 @@ impl Lan {
     /// Returns this machine's address in the network, for servers of the test.
     pub fn host(&self) -> String {
         format!("{}.254", self.network)
+    }
+
+    /// Gives this machine another address in the network, for clients that vanish when the value is dropped. Addresses
+    /// are reused after [`GUEST_ADDRESSES`] numbers.
+    ///
+    /// # Errors
+    /// `ip` fails.
+    pub fn guest(&self, number: usize) -> Result<Guest<'_>, String> {
+        let address = format!("{}.{}", self.network, 253 - number % GUEST_ADDRESSES);
+        ip(&["addr", "add", &format!("{address}/32"), "dev", &self.bridge])?;
+        Ok(Guest { lan: self, address: address.parse().expect("four numbers are an address") })
     }
 
     /// Returns a command that runs a program at a place. The started process is the program itself.

@@ -24,6 +24,7 @@ pub mod overload;
 pub mod pace;
 mod rates;
 pub mod report;
+pub mod soak;
 pub mod space;
 pub mod throttle;
 pub mod tracing;

@@ -16,6 +16,7 @@ use cluster_tests::load::idle_server;
 use cluster_tests::load::observe::ObservedProcesses;
 use cluster_tests::load::pace::{Measurement, Pace, Worker, drive};
 use cluster_tests::load::report::{Row, table};
+use cluster_tests::load::soak;
 use cluster_tests::load::space;
 use cluster_tests::load::work::{Container, HttpWorker, Work, set_up};
 
@@ -48,6 +49,9 @@ enum Command {
     Devices(devices::Options),
     /// Start a cluster, write to containers of limited size, and measure the size of the data folder.
     Space(space::Options),
+    /// Start a cluster, let clients of every protocol vanish without closing, and check that memory levels off. Needs
+    /// root.
+    Soak(soak::Options),
     /// Start a cluster and reference servers, compare them and print the tables.
     Compare(compare::Options),
 }
@@ -162,6 +166,7 @@ async fn run(command: Command) -> Result<(), String> {
         Command::GatewayKeys(options) => gateways::make_keys(&options),
         Command::Devices(options) => devices::run(options).await,
         Command::Space(options) => space::run(options).await,
+        Command::Soak(options) => soak::run(options).await,
         Command::Compare(options) => compare::run(options).await,
     }
 }
