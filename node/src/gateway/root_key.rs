@@ -90,7 +90,7 @@ pub fn read_key(file: &Path) -> Result<Key, RootKeyError> {
     let failed = |source| RootKeyError::File { action: "read", file: file.to_owned(), source };
     let text = Zeroizing::new(fs::read_to_string(file).map_err(failed)?);
     let wrong = || RootKeyError::Content { file: file.to_owned(), why: "not 64 hexadecimal digits" };
-    key_of(text.trim()).ok_or_else(wrong)
+    key_of(text.trim_start_matches('\u{feff}').trim()).ok_or_else(wrong)
 }
 
 /// Writes a root key durably and replaces the previous one.

@@ -87,7 +87,7 @@ fn named(key: Secret) -> (Vec<u8>, Secret) {
 fn read(file: &Path) -> Result<Secret, KekError> {
     let text = fs::read_to_string(file).map_err(|source| KekError::Read { file: file.to_owned(), source })?;
     let text = Zeroizing::new(text);
-    let text = text.trim();
+    let text = text.trim_start_matches('\u{feff}').trim();
     let mut key = Secret::default();
     if read_hex(text, key.as_mut()) {
         return Ok(key);
@@ -137,6 +137,9 @@ mod tests {
         let same = FileKeys::read(&file("base64", &base64), &[]).expect("sound");
         let other = FileKeys::read(&file("other", &"01".repeat(32)), &[file("old", &hex)]).expect("sound");
         assert_eq!(one.id(), same.id());
+        let from_windows =
+            FileKeys::read(&file("windows", &format!("\u{feff}{hex}\r\n")), &[]).expect("sound");
+        assert_eq!(one.id(), from_windows.id());
         assert_ne!(one.id(), other.id());
 
         let wrapped = one.wrap(&[7; 32]).expect("wraps");

@@ -85,12 +85,17 @@ struct Line {
 
 /// Parses a key of 32 octets, in hexadecimal digits or Base64.
 pub(crate) fn transfer_key(text: &str) -> Result<Secret, FileError> {
-    let text = text.trim();
+    let text = without_byte_order_mark(text).trim();
     if let Some(key) = from_hex(text) {
         return Ok(key);
     }
     let octets = Zeroizing::new(BASE64_STANDARD.decode(text).map_err(|_| FileError::TransferKey)?);
     secret(&octets).ok_or(FileError::TransferKey)
+}
+
+/// Removes the byte order mark that Windows editors put at the start of a file.
+fn without_byte_order_mark(text: &str) -> &str {
+    text.trim_start_matches('\u{feff}')
 }
 
 fn secret(octets: &[u8]) -> Option<Secret> {
@@ -134,7 +139,8 @@ pub(crate) fn seal(plain: &str, key: &Secret) -> Result<String, FileError> {
 
 /// Opens a sealed file.
 pub(crate) fn open(file: &str, key: &Secret) -> Result<Zeroizing<String>, FileError> {
-    let file: SealedFile = serde_json::from_str(file).map_err(|_| FileError::NotSealed)?;
+    let file: SealedFile =
+        serde_json::from_str(without_byte_order_mark(file)).map_err(|_| FileError::NotSealed)?;
     if file.banyan != "keys" {
         return Err(FileError::NotSealed);
     }
@@ -160,7 +166,9 @@ impl Keys {
     /// Parses the lines; empty ones are skipped.
     pub(crate) fn read(plain: &str) -> Result<Keys, FileError> {
         let mut keys = Keys::default();
-        for (at, line) in plain.lines().enumerate().filter(|(_, line)| !line.trim().is_empty()) {
+        // Each of several concatenated files may start with a byte order mark.
+        let lines = plain.lines().map(without_byte_order_mark);
+        for (at, line) in lines.enumerate().filter(|(_, line)| !line.trim().is_empty()) {
             let line_number = at + 1;
             let key = provisioned(line).map_err(|why| FileError::Line { line: line_number, why })?;
             keys.0.push((line_number, key));
@@ -237,6 +245,15 @@ mod tests {
 
     fn key(octet: u8) -> Secret {
         Secret::new([octet; KEY_OCTETS])
+    }
+
+    #[test]
+    fn a_byte_order_mark_is_ignored() {
+        let from_windows = |text: &str| format!("\u{feff}{}", text.replace('\n', "\r\n"));
+        assert_eq!(transfer_key(&from_windows(&format!("{}\n", "01".repeat(32)))), Ok(key(1)));
+        let file = seal(&from_windows(LINES), &key(1)).unwrap();
+        let lines = open(&from_windows(&file), &key(1)).unwrap();
+        assert_eq!(Keys::read(&lines).unwrap().0, Keys::read(LINES).unwrap().0);
     }
 
     #[test]
