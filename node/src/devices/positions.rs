@@ -17,8 +17,6 @@ const LOOK: Duration = Duration::from_secs(10);
 /// Number of containers read at once.
 const PAGE: usize = 256;
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
-/// Containers that are remembered. Beyond it all are new again.
-const CONTAINERS_MAX: usize = 100_000;
 
 /// Runs until it is dropped. `every`: interval of the questions for a device; zero: none.
 pub(super) async fn run(shard: ShardHandle, desk: Desk, edges: Edges, every: Duration) {
@@ -42,15 +40,14 @@ fn due_scls(shard: &ShardHandle, due: &mut HashMap<Path, Instant>, every: Durati
     let mut scls = BTreeSet::new();
     let mut after = None;
     let now = Instant::now();
-    if due.len() > CONTAINERS_MAX {
-        due.clear();
-    }
+    // An entry that is due means the same as none, so the map holds only the containers of the last interval.
+    due.retain(|_, due| *due > now);
     loop {
         let page = shard.resources_of(ResourceType::LocationContainer, after.as_deref(), PAGE);
         // Another node leads the shard.
         let Ok((containers, next)) = page else { return BTreeSet::new() };
         for path in containers {
-            if due.get(&path).is_some_and(|due| *due > now) {
+            if due.contains_key(&path) {
                 continue;
             }
             let Ok(Some(container)) = shard.resource(&path) else { continue };

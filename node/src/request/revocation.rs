@@ -12,24 +12,26 @@ use banyan_model::{
 };
 use banyan_proto::v1::{self, answer::What};
 use futures_util::{StreamExt, stream};
+use lru::LruCache;
 use parking_lot::Mutex;
-use std::{
-    collections::{BTreeSet, HashSet},
-    error::Error,
-    time::Instant,
-};
+use std::{collections::BTreeSet, error::Error, num::NonZeroUsize, time::Instant};
 
 /// Number of subscriptions read at once.
 const PAGE: usize = 64;
 /// Number of subscriptions checked at once.
 const AT_ONCE: usize = 16;
-/// Maximum number of remembered rights. Beyond it all are forgotten, and their shards are asked again.
-const KNOWN_MAX: usize = 16_384;
+/// Maximum number of remembered rights. A further one evicts the least recently used, whose shard is then asked again.
+const KNOWN_MAX: NonZeroUsize = NonZeroUsize::new(16_384).expect("more than 0");
 
 /// AccessRights whose changes the shards of this node are told of.
-#[derive(Default)]
 pub(super) struct KnownRights {
-    rights: Mutex<HashSet<(ShardId, Path)>>,
+    rights: Mutex<LruCache<(ShardId, Path), ()>>,
+}
+
+impl Default for KnownRights {
+    fn default() -> KnownRights {
+        KnownRights { rights: Mutex::new(LruCache::sparse(KNOWN_MAX)) }
+    }
 }
 
 /// The outcome of checking some subscriptions.
@@ -113,7 +115,7 @@ impl Desk {
     /// Has a shard told of changes that concern an accessRight.
     async fn depend_on(&self, shard: &ShardHandle, right: &Path) -> Result<(), RequestError> {
         let known = (shard.id(), right.clone());
-        if self.inner.known_rights.rights.lock().contains(&known) {
+        if self.inner.known_rights.rights.lock().promote(&known) {
             return Ok(());
         }
         let deadline = (Instant::now() + self.inner.config.rights_timeout).into();
@@ -130,11 +132,7 @@ impl Desk {
                 add(holder).await?;
             }
         }
-        let mut rights = self.inner.known_rights.rights.lock();
-        if rights.len() >= KNOWN_MAX {
-            rights.clear();
-        }
-        rights.insert(known);
+        self.inner.known_rights.rights.lock().put(known, ());
         Ok(())
     }
 
@@ -160,7 +158,7 @@ impl Desk {
         };
         if after.is_none() {
             // It may name other holders now.
-            self.inner.known_rights.rights.lock().remove(&(shard.id(), right.clone()));
+            self.inner.known_rights.rights.lock().pop(&(shard.id(), right.clone()));
             shard.check_observers();
         }
         let desk = self.clone();

@@ -17,9 +17,11 @@ use banyan_model::{
     },
     time::XsdDuration,
 };
+use lru::LruCache;
 use parking_lot::Mutex;
 use std::{
     collections::HashMap,
+    num::NonZeroUsize,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -27,14 +29,19 @@ use std::{
 /// Time after which a changed policy takes effect at the latest.
 const LEASE: Duration = Duration::from_secs(1);
 /// Maximum number of SCLs in memory.
-const TARGETS_MAX: usize = 10_000;
+const TARGETS_MAX: NonZeroUsize = NonZeroUsize::new(10_000).expect("more than 0");
 /// Shortest and longest pause between two queries for the response that the next SCL still owes.
 const ASK_MIN: Duration = Duration::from_millis(20);
 const ASK_MAX: Duration = Duration::from_secs(1);
 
 /// Policies and failures of other SCLs, by [`saf::next_scl`].
-#[derive(Default)]
-pub(super) struct Targets(Mutex<HashMap<String, Target>>);
+pub(super) struct Targets(Mutex<LruCache<String, Target>>);
+
+impl Default for Targets {
+    fn default() -> Targets {
+        Targets(Mutex::new(LruCache::sparse(TARGETS_MAX)))
+    }
+}
 
 #[derive(Clone)]
 struct Target {
@@ -144,7 +151,7 @@ impl Desk {
     fn choose(&self, policy: Option<&Policy>, forwarding: &ForwardingTerms, now: Timestamp) -> NetworkChoice {
         let Some(policy) = policy else { return NetworkChoice::Now(None) };
         let targets = self.inner.targets.0.lock();
-        let failed = targets.get(&forwarding.target).map(|target| &target.failed);
+        let failed = targets.peek(&forwarding.target).map(|target| &target.failed);
         policy.choose(forwarding.rcat, now, |network| failed?.get(network).map(|(_, until)| *until))
     }
 
@@ -185,12 +192,8 @@ impl Desk {
 impl Targets {
     fn learn(&self, target: &str, asked_at: Instant, policies: Option<Arc<Policies>>) {
         let mut targets = self.0.lock();
-        if targets.len() >= TARGETS_MAX && !targets.contains_key(target) {
-            // Targets in use are read again with the next query.
-            targets.clear();
-        }
-        let entry = targets.entry(target.to_owned());
-        let entry = entry.or_insert_with(|| Target { asked_at, policies: None, failed: HashMap::new() });
+        let new = || Target { asked_at, policies: None, failed: HashMap::new() };
+        let entry = targets.get_or_insert_mut(target.to_owned(), new);
         (entry.asked_at, entry.policies) = (asked_at, policies);
     }
 

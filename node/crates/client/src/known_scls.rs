@@ -6,18 +6,24 @@
 
 use banyan_model::{Path, announce::scl_path, entity::normal, route};
 use banyan_proto::v1::Routed;
+use lru::LruCache;
 use parking_lot::Mutex;
-use std::collections::HashMap;
+use std::num::NonZeroUsize;
 
-/// Maximum number of remembered SCLs. When it is reached, all are forgotten, and learned again as they are needed.
-const KNOWN_MAX: usize = 16_384;
+/// Maximum number of remembered SCLs. A further one evicts the least recently used.
+const KNOWN_MAX: NonZeroUsize = NonZeroUsize::new(16_384).expect("more than 0");
 /// Maximum number of slashes in a link that can be registered.
 const SLASHES_MAX: usize = 18;
 
 /// The ids of SCLs, by their links.
-#[derive(Default)]
 pub(crate) struct KnownScls {
-    ids: Mutex<HashMap<String, String>>,
+    ids: Mutex<LruCache<String, String>>,
+}
+
+impl Default for KnownScls {
+    fn default() -> KnownScls {
+        KnownScls { ids: Mutex::new(LruCache::sparse(KNOWN_MAX)) }
+    }
 }
 
 impl KnownScls {
@@ -27,9 +33,9 @@ impl KnownScls {
             return Some(scl_path(&id));
         }
         let uri = normal(uri);
-        let ends = uri.match_indices('/').map(|(at, _)| at).take(SLASHES_MAX + 1).chain([uri.len()]);
-        let ids = self.ids.lock();
-        ends.filter_map(|end| ids.get(&uri[..end])).next().map(|id| scl_path(id))
+        let mut ends = uri.match_indices('/').map(|(at, _)| at).take(SLASHES_MAX + 1).chain([uri.len()]);
+        let mut ids = self.ids.lock();
+        ends.find_map(|end| ids.get(&uri[..end]).map(|id| scl_path(id)))
     }
 
     /// Remembers the SCL to which a URI belongs because of its link.
@@ -41,10 +47,7 @@ impl KnownScls {
         if ids.get(link) == Some(&routed.scl) {
             return;
         }
-        if ids.len() >= KNOWN_MAX {
-            ids.clear();
-        }
-        ids.insert(link.to_owned(), routed.scl.clone());
+        ids.put(link.to_owned(), routed.scl.clone());
     }
 }
 
@@ -78,12 +81,13 @@ mod tests {
     }
 
     #[test]
-    fn the_number_of_remembered_scls_is_limited() {
+    fn a_full_cache_evicts_only_the_oldest_scl() {
         let known = KnownScls::default();
-        for number in 0..=KNOWN_MAX {
-            let link = format!("http://gw-{number}.example/m2m");
+        let link = |number| format!("http://gw-{number}.example/m2m");
+        for link in (0..=KNOWN_MAX.get()).map(link) {
             known.learn(&link, &routed(true, &link, "gw"));
         }
-        assert_eq!(known.ids.lock().len(), 1);
+        assert_eq!(known.ids.lock().len(), KNOWN_MAX.get());
+        assert_eq!([0, 1].map(|number| known.find(&link(number)).is_some()), [false, true]);
     }
 }
