@@ -11,6 +11,7 @@
 mod answer;
 mod audit;
 mod closures;
+mod devices;
 mod kek;
 mod ledger;
 mod operator;

@@ -40,6 +40,9 @@ impl Keys {
                     | Kind::AwaitClosures(_)
                     | Kind::Audit(_)
                     | Kind::ResolveToken(_)
+                    | Kind::ResolveDevice(_)
+                    | Kind::ConfirmKey(_)
+                    | Kind::DeviceStatus(_)
             )
         )
     }
@@ -61,13 +64,28 @@ impl Keys {
             Kind::Bootstrap(question) => Some(Answer::Bootstrapped(inner.bootstrap(question).await?)),
             Kind::OpenConnection(question) => Some(Answer::Opened(inner.open_connection(question).await?)),
             Kind::AwaitClosures(question) => {
-                Some(Answer::Closures(inner.await_closures(question, deadline).await?))
+                let closures = inner.await_closures(question, deadline).await?;
+                Some(Answer::Closures(inner.with_device_closures(closures)?))
             }
             Kind::Audit(event) => {
                 inner.audit.record(&audit_event(event)?).await?;
                 None
             }
             Kind::ResolveToken(question) => inner.resolve_token(&question)?.map(Answer::Token),
+            Kind::ResolveDevice(question) => Some(Answer::DeviceKeys(inner.resolve_device(question).await?)),
+            Kind::ConfirmKey(confirm) => {
+                inner.confirm_key(confirm).await?;
+                None
+            }
+            Kind::DeviceStatus(scl) => Some(Answer::DeviceStatus(inner.device_status(&scl)?)),
+            Kind::AddDevice(add) => {
+                inner.add_device(add).await?;
+                None
+            }
+            Kind::RemoveDevice(remove) => {
+                inner.remove_device(remove).await?;
+                None
+            }
             Kind::Import(keys) => Some(Answer::Imported(inner.import(keys).await?)),
             Kind::List(list) => Some(Answer::Listed(inner.list(&list)?)),
             Kind::Rotate(rotate) => Some(Answer::Rotated(inner.rotate(rotate).await?)),
@@ -84,7 +102,10 @@ impl Keys {
 }
 
 impl Inner {
-    async fn resolve_key(&self, question: v1::ResolveKey) -> Result<Option<v1::ResolvedKey>, KeysError> {
+    pub(super) async fn resolve_key(
+        &self,
+        question: v1::ResolveKey,
+    ) -> Result<Option<v1::ResolvedKey>, KeysError> {
         let v1::ResolveKey { identity, source } = question;
         let resolved = match self.named(&identity)? {
             Some(key) => self.usable(&key)?,
@@ -93,17 +114,7 @@ impl Inner {
         // Logging may take a while; the answer is the state at the time of the request.
         let identity_text = String::from_utf8_lossy(&identity).into_owned();
         match &resolved {
-            Some(found) => {
-                let event = Event {
-                    what: "export".to_owned(),
-                    result: "accepted".to_owned(),
-                    node: shown_node(&found.node),
-                    key: convert::key_ref(found.key.clone())?.to_string(),
-                    source,
-                    detail: String::new(),
-                };
-                self.audit.record(&event).await?;
-            }
+            Some(found) => self.record_export(found, source).await?,
             None => {
                 if let Some(without) = self.failures.line(clock::now()) {
                     let detail = match without {
@@ -119,6 +130,19 @@ impl Inner {
         // Check again: a deposed leader must not give out a key that was revoked meanwhile.
         self.leading()?;
         Ok(resolved)
+    }
+
+    /// Writes the audit line for a key that is sent to an edge.
+    pub(super) async fn record_export(&self, key: &v1::ResolvedKey, source: String) -> Result<(), KeysError> {
+        let event = Event {
+            what: "export".to_owned(),
+            result: "accepted".to_owned(),
+            node: shown_node(&key.node),
+            key: convert::key_ref(key.key.clone())?.to_string(),
+            source,
+            detail: String::new(),
+        };
+        Ok(self.audit.record(&event).await?)
     }
 
     /// Returns the key that a PSK identity refers to. Forms in the order of docs/standard/security.md 4.2: our own, the
@@ -165,7 +189,7 @@ impl Inner {
     }
 
     /// Returns the named key if it may be used.
-    fn usable(&self, key: &KeyRef) -> Result<Option<v1::ResolvedKey>, KeysError> {
+    pub(super) fn usable(&self, key: &KeyRef) -> Result<Option<v1::ResolvedKey>, KeysError> {
         let now = clock::now().0;
         let (node, sealed, expires_ms) = match key {
             KeyRef::Kmr { node, index } => {

@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod devices;
+
 use super::*;
 use banyan_model::security::{KeyRef, M2mNodeId};
 use banyan_proto::v1::{keys_answer::Kind as Answer, keys_question::Kind as Question};

@@ -65,12 +65,31 @@ impl Inner {
     pub(super) async fn revoke_token(&self, revoke: v1::RevokeToken) -> Result<v1::ListedToken, KeysError> {
         let v1::RevokeToken { named, source } = revoke;
         let token = self.token_named(&named)?;
+        self.revoke_listed_token(&token, source).await?;
+        Ok(token)
+    }
+
+    /// Revokes all tokens of an entity.
+    pub(super) async fn revoke_tokens_of(&self, entity: &str, source: &str) -> Result<(), KeysError> {
+        let mut tokens = Vec::new();
+        self.each_token(&[], |token| {
+            if token.record.as_ref().is_some_and(|record| record.entity.trim_end_matches('/') == entity) {
+                tokens.push(token);
+            }
+            ControlFlow::Continue(())
+        })?;
+        for token in &tokens {
+            self.revoke_listed_token(token, source.to_owned()).await?;
+        }
+        Ok(())
+    }
+
+    async fn revoke_listed_token(&self, token: &v1::ListedToken, source: String) -> Result<(), KeysError> {
         let record = token.record.as_ref().ok_or(ConversionError::Missing("record"))?;
         let event = event("revoke token", &token.digest, &record.entity, &record.label, source);
         let digest = token.digest.clone();
         let revoked = async { self.propose(keys_command::Kind::RevokeToken(digest)).await.map(drop) };
-        self.audited(event, revoked).await?;
-        Ok(token)
+        self.audited(event, revoked).await
     }
 
     /// Returns the only token with this label, or whose digest begins with these digits.

@@ -1675,7 +1675,7 @@ impl NotifyMedia {
 pub struct KeysQuestion {
     #[prost(
         oneof = "keys_question::Kind",
-        tags = "1, 2, 3, 4, 5, 6, 60, 61, 62, 63, 90, 91, 92"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 60, 61, 62, 63, 64, 65, 90, 91, 92"
     )]
     pub kind: ::core::option::Option<keys_question::Kind>,
 }
@@ -1701,6 +1701,15 @@ pub mod keys_question {
         /// Answer: token, or nothing if there is no such token.
         #[prost(message, tag = "6")]
         ResolveToken(super::ResolveToken),
+        /// Answer: device_keys.
+        #[prost(message, tag = "7")]
+        ResolveDevice(super::ResolveKey),
+        /// Answer: nothing, once the keys that this one replaces are revoked.
+        #[prost(message, tag = "8")]
+        ConfirmKey(super::ConfirmKey),
+        /// By the id of the device's scl. Answer: device_status.
+        #[prost(string, tag = "9")]
+        DeviceStatus(::prost::alloc::string::String),
         /// These only a node may ask: for an operator.
         /// Answer: imported.
         #[prost(message, tag = "60")]
@@ -1714,6 +1723,12 @@ pub mod keys_question {
         /// Answer: nothing, once it is revoked.
         #[prost(message, tag = "63")]
         Revoke(super::RevokeKeys),
+        /// Answer: nothing, once the key is stored.
+        #[prost(message, tag = "64")]
+        AddDevice(super::AddDevice),
+        /// Answer: nothing, once the device is marked and its keys and tokens are revoked.
+        #[prost(message, tag = "65")]
+        RemoveDevice(super::RemoveDevice),
         /// Answer: token_made.
         #[prost(message, tag = "90")]
         CreateToken(super::CreateToken),
@@ -1730,7 +1745,7 @@ pub struct KeysAnswer {
     /// None of them: nobody, or done.
     #[prost(
         oneof = "keys_answer::Kind",
-        tags = "1, 2, 3, 4, 6, 60, 61, 62, 90, 91, 92, 15"
+        tags = "1, 2, 3, 4, 6, 7, 8, 60, 61, 62, 90, 91, 92, 15"
     )]
     pub kind: ::core::option::Option<keys_answer::Kind>,
 }
@@ -1749,6 +1764,10 @@ pub mod keys_answer {
         Closures(super::Closures),
         #[prost(message, tag = "6")]
         Token(super::Token),
+        #[prost(message, tag = "7")]
+        DeviceKeys(super::DeviceKeys),
+        #[prost(message, tag = "8")]
+        DeviceStatus(super::DeviceStatus),
         #[prost(message, tag = "60")]
         Imported(super::ImportedKeys),
         #[prost(message, tag = "61")]
@@ -1827,6 +1846,54 @@ pub struct ResolvedKey {
     pub scl_id: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(sint64, tag = "5")]
     pub expires_ms: i64,
+}
+/// The keys that a managed device may authenticate with, oldest first. There are several while a password is being replaced.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DeviceKeys {
+    #[prost(message, repeated, tag = "1")]
+    pub keys: ::prost::alloc::vec::Vec<ResolvedKey>,
+}
+/// A device has authenticated with this root key.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConfirmKey {
+    #[prost(message, optional, tag = "1")]
+    pub key: ::core::option::Option<KeyRef>,
+    #[prost(string, tag = "2")]
+    pub source: ::prost::alloc::string::String,
+}
+/// `node`: the node that is closed when the device is removed, whether or not it has keys.
+/// `is_known`: the device has keys, had keys, or is removed.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeviceStatus {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub node: ::prost::bytes::Bytes,
+    #[prost(bool, tag = "2")]
+    pub is_removed: bool,
+    #[prost(bool, tag = "3")]
+    pub is_known: bool,
+}
+/// A root key for the device `key.scl_id`; the leader chooses its node and index. The key that the device uses stays valid until the
+/// new one is first used, unless `revokes_previous` is set.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AddDevice {
+    #[prost(message, optional, tag = "1")]
+    pub key: ::core::option::Option<ProvisionedKey>,
+    #[prost(bool, tag = "2")]
+    pub revokes_previous: bool,
+    #[prost(string, tag = "3")]
+    pub source: ::prost::alloc::string::String,
+}
+/// `entity`: the address of the scl, as in its tokens. `only_if_added`: a device that did not get its key from `add_device` is left alone.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveDevice {
+    #[prost(string, tag = "1")]
+    pub scl_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub entity: ::prost::alloc::string::String,
+    #[prost(bool, tag = "3")]
+    pub only_if_added: bool,
+    #[prost(string, tag = "4")]
+    pub source: ::prost::alloc::string::String,
 }
 /// A node proved itself by its certificate, and both ends exported `kmr` (32 octets). The record is pending until a first
 /// service connection uses it.
@@ -3265,6 +3332,9 @@ pub struct Routed {
     /// The communicationChannel by which the request travels.
     #[prost(message, optional, tag = "45")]
     pub channel: ::core::option::Option<Path>,
+    /// The same target at the SCL's other points of contact, for when no connection to `uri` can be established.
+    #[prost(string, repeated, tag = "700")]
+    pub other_uris: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A message of a channel: handed out again unless it is said to be taken.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

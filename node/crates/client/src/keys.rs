@@ -33,6 +33,18 @@ pub struct ResolvedKey {
     pub expires: Timestamp,
 }
 
+/// Status of a managed device in the keys' group.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct DeviceStatus {
+    /// The node in the [`Closure::Node`] that reports the removal of the device.
+    pub node: M2mNodeId,
+    /// True if the device must be rejected, whichever credential it presents.
+    pub is_removed: bool,
+    /// True if the device has keys, had keys, or is removed.
+    pub is_known: bool,
+}
+
 /// Result of a bootstrap.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BootstrapResult {
@@ -109,17 +121,60 @@ impl Client {
         let question = v1::ResolveKey { identity: identity.to_vec().into(), source: source.to_owned() };
         match self.ask_keys(keys_question::Kind::ResolveKey(question), deadline).await? {
             None => Ok(None),
-            Some(keys_answer::Kind::Resolved(key)) => {
-                let secret = secret(&key.secret)?;
-                Ok(Some(ResolvedKey {
-                    secret,
-                    key: convert::key_ref(key.key)?,
-                    node: convert::node_id(&key.node)?,
-                    scl: key.scl_id,
-                    expires: Timestamp(key.expires_ms),
-                }))
-            }
+            Some(keys_answer::Kind::Resolved(key)) => Ok(Some(resolved_key(key)?)),
             Some(other) => Err(unexpected_kind(&other)),
+        }
+    }
+
+    /// Returns the keys that the managed device with this name may authenticate with, oldest first. There are several while
+    /// its password is being replaced. `source` is the device's address.
+    ///
+    /// # Errors
+    /// [`RequestError`].
+    pub async fn resolve_device(
+        &self,
+        name: &str,
+        source: &str,
+        deadline: Instant,
+    ) -> Result<Vec<ResolvedKey>, RequestError> {
+        let question = v1::ResolveKey { identity: name.to_owned().into(), source: source.to_owned() };
+        match self.ask_keys(keys_question::Kind::ResolveDevice(question), deadline).await? {
+            Some(keys_answer::Kind::DeviceKeys(device)) => {
+                Ok(device.keys.into_iter().map(resolved_key).collect::<Result<_, _>>()?)
+            }
+            other => Err(unexpected_reply(other)),
+        }
+    }
+
+    /// Reports that a managed device has authenticated with this key, which revokes the keys that it replaces.
+    ///
+    /// # Errors
+    /// [`RequestError`]; `Refused` if the key is no longer valid.
+    pub async fn confirm_key(
+        &self,
+        key: &KeyRef,
+        source: &str,
+        deadline: Instant,
+    ) -> Result<(), RequestError> {
+        let question = v1::ConfirmKey { key: Some(key.into()), source: source.to_owned() };
+        match self.ask_keys(keys_question::Kind::ConfirmKey(question), deadline).await? {
+            None => Ok(()),
+            Some(other) => Err(unexpected_kind(&other)),
+        }
+    }
+
+    /// Returns the status of the managed device with this sclId.
+    ///
+    /// # Errors
+    /// [`RequestError`].
+    pub async fn device_status(&self, scl: &str, deadline: Instant) -> Result<DeviceStatus, RequestError> {
+        match self.ask_keys(keys_question::Kind::DeviceStatus(scl.to_owned()), deadline).await? {
+            Some(keys_answer::Kind::DeviceStatus(status)) => Ok(DeviceStatus {
+                node: convert::node_id(&status.node)?,
+                is_removed: status.is_removed,
+                is_known: status.is_known,
+            }),
+            other => Err(unexpected_reply(other)),
         }
     }
 
@@ -278,6 +333,16 @@ fn read_answer(answer: What) -> Result<Option<keys_answer::Kind>, RequestError> 
     }
 }
 
+fn resolved_key(key: v1::ResolvedKey) -> Result<ResolvedKey, ConversionError> {
+    Ok(ResolvedKey {
+        secret: secret(&key.secret)?,
+        key: convert::key_ref(key.key)?,
+        node: convert::node_id(&key.node)?,
+        scl: key.scl_id,
+        expires: Timestamp(key.expires_ms),
+    })
+}
+
 fn secret(octets: &[u8]) -> Result<Secret, ConversionError> {
     let mut secret = Secret::default();
     if octets.len() != KEY_OCTETS {
@@ -309,6 +374,8 @@ fn unexpected_kind(answer: &keys_answer::Kind) -> RequestError {
         keys_answer::Kind::Opened(_) => "opened",
         keys_answer::Kind::Closures(_) => "closures",
         keys_answer::Kind::Token(_) => "token",
+        keys_answer::Kind::DeviceKeys(_) => "device keys",
+        keys_answer::Kind::DeviceStatus(_) => "device status",
         keys_answer::Kind::Imported(_) => "imported",
         keys_answer::Kind::Listed(_) => "listed",
         keys_answer::Kind::Rotated(_) => "rotated",

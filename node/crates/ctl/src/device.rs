@@ -60,9 +60,10 @@ pub(crate) enum Command {
     },
     /// Let a device log in: create its scl if there is none, and a password, which is shown this once
     ///
-    /// The cluster stores the password sealed. For a device that has one, this makes a new one.
+    /// The cluster stores the password sealed. For a device that has one, this makes a new one: the old password stays valid
+    /// until the new one is first used (LwM2M: it ends immediately). A removed device is accepted again.
     Add(Add),
-    /// Refuse a device from now on; its scl stays
+    /// Reject a device from now on, whichever credential it presents, and revoke its keys and tokens; its scl stays
     Remove {
         /// The id of its scl
         scl: String,
@@ -125,6 +126,7 @@ async fn show(scl: &str, node: &NodeArguments, output: Output) -> Result<(), Ctl
     let state = tree.client.device(&mgmt_objs, tree.deadline()).await;
     let state = state.map_err(|error| CtlError::NotPlaced(error.to_string()))?;
     let failure = wakes::latest_failure(scl, node).await?;
+    let is_removed = accounts::status(&tree, scl).await?.is_removed;
     let attributes: BTreeMap<&str, &str> = described
         .iter()
         .flat_map(|described| &described.attributes)
@@ -139,9 +141,15 @@ async fn show(scl: &str, node: &NodeArguments, output: Output) -> Result<(), Ctl
     let address = state.trigger_address.unwrap_or_default();
     let report = json!({
         "device": attributes, "wake_address": address, "wake_failure": failure, "commands": running,
+        "removed": is_removed,
     });
     output.print(report, || {
-        let mut rows = vec![vec!["woken at".to_owned(), or_dash(&address)]];
+        let mut rows = Vec::new();
+        if is_removed {
+            let remedy = format!("yes: `banyan ctl device add {scl}` accepts it again");
+            rows.push(vec!["removed".to_owned(), remedy]);
+        }
+        rows.push(vec!["woken at".to_owned(), or_dash(&address)]);
         rows.extend(
             failure.map(|failure| vec!["not woken".to_owned(), format!("{}: {}", failure.at, failure.why)]),
         );

@@ -6,19 +6,17 @@ use crate::{
     CtlError, NodeArguments,
     keys::{self, SOURCE},
     output::Output,
-    tree::Tree,
+    tree::{Tree, missing},
 };
 use aws_lc_rs::{digest, rand};
 use banyan_binding::identity::{certificate_alias, device_password};
+use banyan_client::keys::DeviceStatus;
 use banyan_model::{
-    Body, Method, Path as ResourcePath, Representation, ResourceType, Value,
-    security::{KEY_OCTETS, M2mNodeId},
+    Body, Method, Path as ResourcePath, Representation, ResourceType, Value, security::KEY_OCTETS,
 };
-use banyan_program::clock;
-use banyan_proto::v1::{
-    ImportKeys, ProvisionedKey, RevokeKeys, keys_answer::Kind as Answer, keys_question::Kind as Question,
-};
+use banyan_proto::v1::{AddDevice, ProvisionedKey, RemoveDevice, keys_question::Kind as Question};
 use clap::{Args, ValueEnum};
+use data_encoding::HEXLOWER;
 use serde_json::json;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
@@ -70,7 +68,7 @@ pub(super) async fn add(add: Add, output: Output) -> Result<(), CtlError> {
     let creation = async {
         let is_new = create_scl(&scl, protocol, &node).await?;
         let aliases = [Some(scl.clone()), Some(user.clone()), common_name.as_deref().map(certificate_alias)];
-        Ok((is_new, create_password(&scl, aliases.into_iter().flatten().collect(), &node).await?))
+        Ok((is_new, create_password(&scl, aliases.into_iter().flatten().collect(), protocol, &node).await?))
     };
     let (is_new, password) = match creation.await {
         Ok(result) => result,
@@ -106,60 +104,66 @@ async fn create_scl(id: &str, protocol: Protocol, node: &NodeArguments) -> Resul
         return Ok(false);
     }
     let mut scl = Representation::new(ResourceType::Scl);
-    let texts = [
-        ("sclId", id),
-        // The device has no resources of its own.
-        ("link", &format!("http://{id}.invalid/m2m")),
-        ("mgmtProtocolType", protocol.name()),
-        ("sclType", "GSCL"),
-    ];
+    let texts =
+        [("sclId", id), ("link", &link(id)), ("mgmtProtocolType", protocol.name()), ("sclType", "GSCL")];
     for (name, text) in texts {
         scl.set(name, Value::Text(text.to_owned()));
     }
     tree.ask(Method::Create, &scls, Body::Representation(scl)).await.map(|_| true)
 }
 
+/// Returns the link of a device. A device has no resources of its own, so the link only has to be unique. Host names ignore case
+/// and ids do not, so the host is a hash of the id.
+fn link(id: &str) -> String {
+    let digest = digest::digest(&digest::SHA256, id.as_bytes());
+    format!("http://{}.invalid/m2m", HEXLOWER.encode(&digest.as_ref()[..16]))
+}
+
 /// Creates a root key for a device and returns the password that is made from it.
 async fn create_password(
     scl: &str,
     alias: Vec<String>,
+    protocol: Protocol,
     node: &NodeArguments,
 ) -> Result<Zeroizing<String>, CtlError> {
     let mut key = Zeroizing::new([0; KEY_OCTETS]);
     rand::fill(key.as_mut()).map_err(|_| CtlError::Random)?;
-    let seconds = clock::since_1970().as_secs();
     let provisioned = ProvisionedKey {
-        node: m2m_node(scl).0.to_vec().into(),
-        // The key with the highest index counts.
-        index: u32::try_from(seconds).unwrap_or(u32::MAX),
         kmr: key.to_vec().into(),
-        expires_ms: 0,
         scl_id: Some(scl.to_owned()),
         alias,
+        ..ProvisionedKey::default()
     };
-    let import = ImportKeys { keys: vec![provisioned], source: SOURCE.to_owned() };
-    let refused = match node.keys(Question::Import(import)).await? {
-        Some(Answer::Imported(imported)) => imported.refused.into_iter().next().unwrap_or_default(),
-        _ => return Err(node.unexpected()),
-    };
-    match refused.as_str() {
-        "" => Ok(Zeroizing::new(device_password(key.as_slice()))),
-        why => Err(CtlError::NotPlaced(why.to_owned())),
+    // A DTLS server chooses the key before the client has proved it, so two keys cannot be valid together.
+    let revokes_previous = matches!(protocol, Protocol::Lwm2m);
+    let add = AddDevice { key: Some(provisioned), revokes_previous, source: SOURCE.to_owned() };
+    match node.keys(Question::AddDevice(add)).await? {
+        None => Ok(Zeroizing::new(device_password(key.as_slice()))),
+        Some(_) => Err(node.unexpected()),
     }
 }
 
 pub(super) async fn remove(scl: &str, node: &NodeArguments, output: Output) -> Result<(), CtlError> {
-    let revoke = RevokeKeys { node: m2m_node(scl).0.to_vec().into(), index: None, source: SOURCE.to_owned() };
-    match node.keys(Question::Revoke(revoke)).await? {
+    let tree = Tree::open(node).await?;
+    let path = ResourcePath::scl_base().child("scls").child(scl);
+    // A mistyped name must not look like a successful removal.
+    if tree.retrieve(&path).await?.is_none() && !status(&tree, scl).await?.is_known {
+        return Err(missing(&path));
+    }
+    let remove = RemoveDevice {
+        scl_id: scl.to_owned(),
+        entity: tree.scl.address(&path),
+        only_if_added: false,
+        source: SOURCE.to_owned(),
+    };
+    match node.keys(Question::RemoveDevice(remove)).await? {
         None => output.print(json!({ "removed": scl }), || format!("{scl} cannot log in any more\n")),
         Some(_) => Err(node.unexpected()),
     }
 }
 
-/// Returns the id of a device's M2M node, which follows from that of its scl.
-fn m2m_node(scl: &str) -> M2mNodeId {
-    let digest = digest::digest(&digest::SHA256, format!("managed device {scl}").as_bytes());
-    let mut node = [0; 16];
-    node.copy_from_slice(&digest.as_ref()[..16]);
-    M2mNodeId(node)
+/// Returns the status of a device in the keys' group.
+pub(super) async fn status(tree: &Tree, scl: &str) -> Result<DeviceStatus, CtlError> {
+    let status = tree.client.device_status(scl, tree.deadline()).await;
+    status.map_err(|error| CtlError::NotPlaced(error.to_string()))
 }

@@ -1,6 +1,6 @@
 //! `banyan ctl device list`: the managed devices.
 
-use super::mgmt_objs;
+use super::{accounts, mgmt_objs};
 use crate::{
     CtlError, NodeArguments,
     output::Output,
@@ -33,6 +33,7 @@ struct Row {
     firmware: String,
     /// Commands that have not ended.
     commands: usize,
+    removed: bool,
 }
 
 pub(super) async fn list(list: List, output: Output) -> Result<(), CtlError> {
@@ -50,9 +51,14 @@ pub(super) async fn list(list: List, output: Output) -> Result<(), CtlError> {
     output.print(json!({ "devices": devices, "scls_not_looked_at": more }), || {
         let row = |row: &Row| {
             let texts = [&row.scl, &row.manufacturer, &row.model, &row.firmware];
-            texts.into_iter().map(|text| or_dash(text)).chain([row.commands.to_string()]).collect()
+            let state = if row.removed { "removed" } else { "active" };
+            texts
+                .into_iter()
+                .map(|text| or_dash(text))
+                .chain([row.commands.to_string(), state.to_owned()])
+                .collect()
         };
-        let header = ["DEVICE", "MANUFACTURER", "MODEL", "FIRMWARE", "COMMANDS"];
+        let header = ["DEVICE", "MANUFACTURER", "MODEL", "FIRMWARE", "COMMANDS", "STATE"];
         let mut text = table(&header, devices.iter().map(row).collect());
         if more > 0 {
             text.push_str(&format!("{more} further scls were not looked at: see --limit\n"));
@@ -81,6 +87,7 @@ async fn row(tree: &Tree, scl: String) -> Result<Option<Row>, CtlError> {
         model: text("model"),
         firmware: text("firmwareVersion"),
         commands: state.commands.len(),
+        removed: accounts::status(tree, &scl).await?.is_removed,
         scl,
     }))
 }
