@@ -21,6 +21,7 @@ mod fan_out_registry;
 mod features;
 mod gather;
 mod internal;
+mod managed_devices;
 mod members;
 mod names;
 mod notified;
@@ -357,7 +358,7 @@ impl Desk {
         if routed.request.onem2m.is_some() {
             // Its edge has checked the members of a group, and it changes no device.
             let Some(open) = self.open(routed, kind) else { return };
-            return open.write(None);
+            return self.prepare_and_write(open);
         }
         let routed = self.with_device_action(self.with_mandatory_lists(routed));
         let Some(open) = self.open(routed, kind) else { return };
@@ -367,7 +368,7 @@ impl Desk {
         if parameter_changes::may_change_device(&open.request) {
             return self.write_after_device(open);
         }
-        open.write(None);
+        self.prepare_and_write(open);
     }
 
     /// Carries out a request that turned out not to be a fan-out.
@@ -493,6 +494,7 @@ impl Desk {
 
     /// Returns the shard responsible for a subtree and this node's replica of it, or an answer that names the responsible
     /// node.
+    #[allow(clippy::result_large_err, reason = "the error is the response, which is sent immediately")]
     fn replica_of(
         &self,
         subtree: &SubtreeRoot,

@@ -2,7 +2,7 @@
 
 use crate::subtree::{ShardError, ShardHandle, handle::Inner};
 use banyan_model::{
-    Operation, Path, Refusal, RequestId, RequestPrimitive, ResourceType,
+    Operation, Path, Refusal, Representation, RequestId, RequestPrimitive, ResourceType,
     admit::Admission,
     execute,
     index::Term,
@@ -82,6 +82,45 @@ impl ShardHandle {
             let command = validate::command(view, scl, &config.policy, at, id, request.clone(), admission)?;
             Ok(command.map(|_| change))
         })
+    }
+
+    /// Returns the refusal that an authorised write would meet in the tree now.
+    ///
+    /// # Errors
+    /// [`ShardError`]; only the leader answers.
+    pub(crate) fn refusal_of(
+        &self,
+        request: &RequestPrimitive,
+        admission: &Admission,
+    ) -> Result<Option<Refusal>, ShardError> {
+        let Inner { scl, config, signals, .. } = &*self.inner;
+        self.inner.read_at(&request.target, |view| {
+            let at = signals.stamp();
+            let id = RequestId::default();
+            Ok(validate::command(view, scl, &config.policy, at, id, request.clone(), admission)?.err())
+        })
+    }
+
+    /// Returns true if a resource that is created in this collection has values that its managed device would not get.
+    ///
+    /// # Errors
+    /// [`ShardError`]; only the leader answers.
+    pub(crate) fn would_ignore_values(
+        &self,
+        collection: &Path,
+        new: &Representation,
+    ) -> Result<bool, ShardError> {
+        let scl = &self.inner.scl;
+        self.inner.read_at(collection, |view| Tree::new(view, scl).would_ignore_values(collection, new))
+    }
+
+    /// Returns the resources of a managed device whose accessRightID repeats that of the device.
+    ///
+    /// # Errors
+    /// [`ShardError`]; only the leader answers.
+    pub(crate) fn copies_of_device_right(&self, device: &Path) -> Result<Vec<Resource>, ShardError> {
+        let scl = &self.inner.scl;
+        self.inner.read_at(device, |view| Tree::new(view, scl).copies_of_device_right(device))
     }
 
     /// Returns what a managed device has to do for an action; `None` if there is no such device.

@@ -250,7 +250,7 @@ fn admission<V: TreeView>(
         let otherwise = if registration { GoverningRight::Everybody } else { nobody() };
         GoverningRight::RootCollection { collection: path, otherwise: Box::new(otherwise) }
     } else {
-        let governing = governing(tree, &path)?;
+        let governing = governing_with(tree, &path, Inheritance::UnlessOwner(&request.requesting_entity))?;
         match (request.method, &request.body) {
             (Method::Create, Body::Representation(child)) if child.resource_type.is_announcement() => {
                 governing.announced_by(announcer(tree, &path)?)
@@ -306,13 +306,31 @@ pub fn stored_type<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Optio
 
 /// Returns the right that governs a stored resource or collection (docs/standard/procedures.md 4.1).
 pub fn governing<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<GoverningRight, V::Error> {
+    governing_with(tree, path, Inheritance::Always)
+}
+
+/// Cases in which a resource of a managed device without an accessRightID gets the right of its device (decision 86).
+#[derive(Clone, Copy)]
+enum Inheritance<'a> {
+    Always,
+    /// Except for a request by an entity that the default right admits: a device keeps access to its own resources.
+    UnlessOwner(&'a Entity),
+    /// For the index, which `apply` writes and which must be the same in every release.
+    Never,
+}
+
+fn governing_with<V: TreeView>(
+    tree: &Tree<'_, V>,
+    path: &Path,
+    inheritance: Inheritance<'_>,
+) -> Result<GoverningRight, V::Error> {
     if is_discovery(path) {
         return Ok(GoverningRight::Everybody);
     }
-    match tree.inspect(path, |resource| governing_of(tree, path, resource))? {
+    match tree.inspect(path, |resource| governing_of_with(tree, path, resource, inheritance))? {
         Some(governing) => governing,
         // The container's right governs its contentInstances and everything below them.
-        None => path.parent().map_or(Ok(nobody()), |container| governing(tree, &container)),
+        None => path.parent().map_or(Ok(nobody()), |container| governing_with(tree, &container, inheritance)),
     }
 }
 
@@ -322,13 +340,22 @@ pub(crate) fn governing_of<V: TreeView>(
     path: &Path,
     resource: &Resource,
 ) -> Result<GoverningRight, V::Error> {
+    governing_of_with(tree, path, resource, Inheritance::Always)
+}
+
+fn governing_of_with<V: TreeView>(
+    tree: &Tree<'_, V>,
+    path: &Path,
+    resource: &Resource,
+    inheritance: Inheritance<'_>,
+) -> Result<GoverningRight, V::Error> {
     match (resource.representation.resource_type, path.parent()) {
         (ResourceType::AccessRight, _) => {
             Ok(GoverningRight::SelfPermissions(Box::new(resource.representation.clone())))
         }
-        (ResourceType::Subscriptions, Some(watched)) => governing(tree, &watched),
+        (ResourceType::Subscriptions, Some(watched)) => governing_with(tree, &watched, inheritance),
         // execInstances have no accessRightID, like contentInstances.
-        (ResourceType::ExecInstances, Some(command)) => governing(tree, &command),
+        (ResourceType::ExecInstances, Some(command)) => governing_with(tree, &command, inheritance),
         // A subscription follows the standard that created it.
         (ResourceType::Subscription, _) if event::is_subscription(&resource.representation) => {
             let uris = policies(&resource.representation, extra::POLICIES);
@@ -341,11 +368,21 @@ pub(crate) fn governing_of<V: TreeView>(
         }
         (ResourceType::Subscription, Some(collection)) => Ok(GoverningRight::Creator {
             creator: Entity(resource.creator.clone()),
-            otherwise: Box::new(governing(tree, &collection)?),
+            otherwise: Box::new(governing_with(tree, &collection, inheritance)?),
         }),
         _ => {
             let otherwise = default_right(tree, path, &resource.representation)?;
-            Ok(named_right(&resource.representation, ("accessRightID", extra::POLICIES), otherwise))
+            let inherits = tree.inherits_device_right(resource)
+                && match inheritance {
+                    Inheritance::Always => true,
+                    Inheritance::UnlessOwner(entity) => {
+                        !otherwise.owners.contains(&tree.scl.normalise(&entity.0))
+                    }
+                    Inheritance::Never => false,
+                };
+            let device = if inherits { tree.managed_device_above(path)? } else { None };
+            let named_by = &device.as_ref().unwrap_or(resource).representation;
+            Ok(named_right(named_by, ("accessRightID", extra::POLICIES), otherwise))
         }
     }
 }
@@ -357,7 +394,7 @@ pub fn right_over<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Option
 
 /// Like [`right_over`], with the further policies that oneM2M has given the resource.
 pub fn rights_over<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Vec<String>, V::Error> {
-    Ok(match governing(tree, path)? {
+    Ok(match governing_with(tree, path, Inheritance::Never)? {
         GoverningRight::SelfPermissions(_) => vec![path.to_string()],
         governing => governing.access_right_uris().iter().map(|uri| index::right(tree.scl, uri)).collect(),
     })

@@ -2,6 +2,7 @@
 
 mod actions;
 mod changes;
+mod managed;
 mod objects;
 
 pub use actions::{DeviceAction, device_action};

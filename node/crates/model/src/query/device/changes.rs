@@ -1,9 +1,6 @@
 //! Changes of a device's parameters that requests cause.
 
-use super::{
-    DEVICE_INFO,
-    objects::{full_name, original, parameters},
-};
+use super::objects::{full_name, original, parameters};
 use crate::{Body, Method, Path, RequestPrimitive, ResourceType, TreeView, record::Resource, tree::Tree};
 
 /// A change of a device's parameters.
@@ -29,7 +26,9 @@ pub fn parameter_changes<V: TreeView>(
     stored: &Resource,
     request: &RequestPrimitive,
 ) -> Result<Option<ParameterChange>, V::Error> {
-    let Some(original) = original(stored).filter(|_| stored.path == request.target) else { return Ok(None) };
+    let Some(original) = original(&stored.representation).filter(|_| stored.path == request.target) else {
+        return Ok(None);
+    };
     let mut change = ParameterChange::default();
     match (request.method, &request.body) {
         (Method::Update, Body::Representation(wanted)) => {
@@ -47,9 +46,7 @@ pub fn parameter_changes<V: TreeView>(
     if change.parameters.is_empty() && change.deleted.is_none() {
         return Ok(None);
     }
-    let described = mgmt_objs_of(&stored.path).unwrap_or_default().child(DEVICE_INFO);
-    let is_managed = tree.resource(&described)?.is_some_and(|described| described.creator == tree.scl.base);
-    Ok(is_managed.then_some(change))
+    Ok(tree.managed_device_above(&stored.path)?.map(|_| change))
 }
 
 /// Returns the collection of management objects that a resource belongs to.

@@ -4,7 +4,7 @@
 //! parameters below such a management object is an object in the object. One without `originalMO` is a wish: the device shall
 //! add it. Once the device has been told, the attribute is there, so nobody tells it again.
 
-use crate::{Path, ResourceType, TreeView, record::Resource, tree::Tree, value::Element};
+use crate::{Path, Representation, ResourceType, TreeView, record::Resource, tree::Tree, value::Element};
 
 /// Data models of TR-181 and TR-098.
 const ROOTS: [&str; 2] = ["Device.", "InternetGatewayDevice."];
@@ -43,10 +43,10 @@ pub(super) fn of_device<V: TreeView>(
     let mut objects = Vec::new();
     let mut additions = Vec::new();
     for object in tree.children(mgmt_objs)? {
-        let Some(place) = original(&object).map(str::to_owned) else { continue };
+        let Some(place) = original(&object.representation).map(str::to_owned) else { continue };
         for inner in tree.children(&object.path)? {
             let representation = &inner.representation;
-            if original(&inner).is_some() {
+            if original(representation).is_some() {
                 objects.extend(wanted_object(inner));
             } else if representation.resource_type == ResourceType::Parameters
                 && representation.get("originalMO").is_none()
@@ -61,14 +61,13 @@ pub(super) fn of_device<V: TreeView>(
 }
 
 fn wanted_object(object: Resource) -> Option<WantedObject> {
-    let original = original(&object)?.to_owned();
+    let original = original(&object.representation)?.to_owned();
     let is_filled = !object.representation.elements().is_empty();
     Some(WantedObject { path: object.path, original, is_filled })
 }
 
 /// Returns the object of the device that a resource shows.
-pub(super) fn original(resource: &Resource) -> Option<&str> {
-    let representation = &resource.representation;
+pub(super) fn original(representation: &Representation) -> Option<&str> {
     let is_generic = matches!(representation.resource_type, ResourceType::MgmtObj | ResourceType::Parameters);
     let original = representation.text("originalMO").filter(|_| is_generic)?;
     let is_object = original.ends_with('.') && ROOTS.iter().any(|root| original.starts_with(root));
