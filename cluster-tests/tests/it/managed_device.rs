@@ -6,6 +6,7 @@ mod address;
 mod behind_nat;
 mod campaign;
 mod commands;
+mod credentials;
 mod habits;
 mod hooks;
 mod interrupted;
@@ -13,6 +14,7 @@ mod long;
 mod objects;
 mod oma_dm;
 mod proxy;
+mod reassignment;
 mod strangers;
 mod woken;
 
@@ -38,6 +40,8 @@ struct Edge {
     folder: TempDir,
     /// `host:port` for devices.
     devices: String,
+    /// `host:port` for applications.
+    http: String,
 }
 
 impl Edge {
@@ -50,7 +54,7 @@ impl Edge {
             cluster.node_rpcs()
         );
         std::fs::write(folder.path().join("edge.toml"), settings).expect("the folder can be written");
-        let mut edge = Edge { process: None, folder, devices };
+        let mut edge = Edge { process: None, folder, devices, http };
         edge.let_in(users);
         edge.run().await;
         edge

@@ -114,6 +114,41 @@ fn an_application_changes_the_nodes_of_a_device() {
     });
 }
 
+/// A session of the device `a` after its first message.
+pub(super) struct OpenSession {
+    path: String,
+}
+
+impl OpenSession {
+    pub(super) async fn begin(edge: &Edge, password: &str) -> OpenSession {
+        let mut device = Device::new([&edge.devices], "");
+        let reply = send(&mut device, "/", &message(edge, 1, &credentials(password))).await;
+        assert!(reply.contains("<Get>"), "the session goes on: {reply}");
+        OpenSession { path: reply_path(&reply) }
+    }
+
+    /// Sends the second message and returns the HTTP status.
+    pub(super) async fn next_message(self, edge: &Edge) -> u16 {
+        let headers = [("content-type", "application/vnd.syncml.dm+xml")];
+        let mut device = Device::new([&edge.devices], "");
+        device
+            .request("POST", &self.path, &headers, message(edge, 2, "").as_bytes())
+            .await
+            .expect("a reply")
+            .status
+    }
+}
+
+/// Returns true if the device `a` can log in with this password.
+pub(super) async fn logs_in(edge: &Edge, password: &str) -> bool {
+    let headers = [("content-type", "application/vnd.syncml.dm+xml")];
+    let mut device = Device::new([&edge.devices], "");
+    let first = message(edge, 1, &credentials(password));
+    let reply = device.request("POST", "/", &headers, first.as_bytes()).await.expect("a reply");
+    assert!(matches!(reply.status, 200 | 403), "{}", reply.text());
+    reply.text().contains("<Data>212</Data>")
+}
+
 /// Opens sessions until a request has succeeded that waits for the device; returns the server's commands.
 async fn until_done(edge: &Edge, request: impl Future<Output = Result<Reply, Error>>) -> Vec<String> {
     let mut request = std::pin::pin!(request);

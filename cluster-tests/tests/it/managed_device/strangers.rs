@@ -78,6 +78,14 @@ fn a_device_proves_its_scl_by_its_certificate() {
         }
         assert_eq!(status, 204, "{answer}");
         expect("what it is", 200, application.retrieve("/m2m/scls/a/mgmtObjs/deviceInfo").await);
+
+        cluster.ctl(&["device", "remove", "a"], 0).await.expect("it is removed");
+        let until = Instant::now() + PATIENCE;
+        while post(&address, &factory, "00D09E-S1", "", inform).await.0 != 401 {
+            assert!(Instant::now() < until, "the certificate of a removed device is still accepted");
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        listed(&cluster, |list| list.contains("it was removed")).await;
     });
 }
 

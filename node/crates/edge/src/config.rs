@@ -641,7 +641,7 @@ pub(crate) use cors::{covers_origin, is_origin};
 pub(crate) use credentials::FileStamp;
 pub use credentials::{CredentialEntry, FurtherCredentials};
 pub use devices::Devices;
-pub(crate) use devices::{DeviceLogins, HookAddresses, LoginFile};
+pub(crate) use devices::{DeviceLogins, HookAddresses};
 pub use error::ConfigError;
 pub use mid::{Ival, LinkSetting, Mid, NodeOfCertificate, SclOfAddress};
 pub(crate) use mid::{IvalPolicy, ValidatedMid};

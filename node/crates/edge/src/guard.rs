@@ -1,7 +1,8 @@
 //! The checks that every listener applies to its clients (docs/decisions/0083).
 //!
 //! An edge has one [`Guard`], so a client gets each limit once, whichever protocols it uses. In reading order: `rates`
-//! limits requests per second, `identity` has the current credentials, `reload` follows their file, `token_watches` notices
+//! limits requests per second, `identity` has the current credentials, `reload` follows their file,
+//! `removed_devices` withholds those of removed devices, `token_watches` notices
 //! when a token of the cluster ends, `pools` shares out streams, polls, listings and watches, and `pages` checks Host and
 //! Origin.
 
@@ -12,6 +13,7 @@ mod pages;
 mod pools;
 mod rates;
 mod reload;
+mod removed_devices;
 mod token_watches;
 
 pub(crate) use banyan_binding::identity::CredentialWatch;
@@ -26,8 +28,12 @@ use crate::{
 use banyan_binding::{RequestRates, http::PerSecond};
 use banyan_client::Client;
 use identity::CurrentCredentials;
+use parking_lot::Mutex;
 use pools::Pools;
-use std::sync::{Arc, OnceLock};
+use std::{
+    collections::HashSet,
+    sync::{Arc, OnceLock},
+};
 use token_watches::TokenWatches;
 use tokio::sync::watch;
 
@@ -39,6 +45,8 @@ pub(crate) struct Guard {
     reloaded: watch::Sender<Arc<Config>>,
     /// Set once the cluster is known, except in open mode.
     identity: OnceLock<Arc<CurrentCredentials>>,
+    /// The sclIds whose listed credentials are withheld. The lock is held while the list is rebuilt.
+    removed_devices: Mutex<HashSet<String>>,
     /// `None` if the edge does not accept the cluster's tokens.
     tokens: Option<Arc<TokenWatches>>,
     rates: RequestRates,
@@ -59,6 +67,7 @@ impl Guard {
         Guard {
             reloaded: watch::Sender::new(Arc::clone(&config)),
             identity: OnceLock::new(),
+            removed_devices: Mutex::default(),
             tokens,
             rates,
             pools: Pools::new(&config),

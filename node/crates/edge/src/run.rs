@@ -279,6 +279,7 @@ async fn let_requests_in(startup: Startup) {
     tokio::spawn(
         edge.stop.clone().run_until_cancelled_owned(Arc::clone(guard).follow_credentials(scl.clone())),
     );
+    tokio::spawn(edge.stop.clone().run_until_cancelled_owned(Arc::clone(guard).follow_removals(scl.clone())));
     let public_uri = public_uri(config, &scl, addresses);
     let sender = Sender::new(config, addresses.admin, edge.contact_tls.clone(), uplink, &public_uri, &scl);
     let sender = sender.with_cluster(client.clone());

@@ -39,9 +39,15 @@ pub struct Row {
     pub parameter: String,
     /// Most characters of a value; a longer one is left out.
     length: usize,
+    line: usize,
 }
 
 impl Row {
+    /// Returns its line number in its table, counted from 1.
+    pub fn line(&self) -> usize {
+        self.line
+    }
+
     fn is_node(&self) -> bool {
         self.parameter.starts_with("./")
     }
@@ -131,6 +137,7 @@ impl Mapping {
                 attribute: cell(attribute, COLUMNS[1])?,
                 parameter: cell(parameter, COLUMNS[2])?,
                 length: length.and_then(|at| cells.get(at)?.parse().ok()).unwrap_or(usize::MAX),
+                line,
             };
             let has_root =
                 ["Device.", "InternetGatewayDevice."].iter().any(|root| row.parameter.starts_with(root));

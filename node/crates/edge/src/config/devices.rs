@@ -1,20 +1,20 @@
 //! `[devices]`: listeners for devices that are managed by TR-069.
 
-use super::{Config, ConfigError, CredentialEntry, FurtherCredentials};
+use super::{Config, ConfigError, CredentialEntry};
 use banyan_binding::tls::certificate;
 use banyan_management::mapping::{COMMAND, Mapping, POSITION, POSITION_PARTS, Row};
-use banyan_model::{ResourceType, tables::Category};
+use banyan_model::{ResourceType, Scl, tables::Category};
 use banyan_program::{error_chain::with_causes, settings_sample};
 use documented::DocumentedFields;
 use http::{HeaderValue, Uri};
 use serde::{Deserialize, Serialize};
 use std::{
-    collections::HashMap,
+    borrow::Cow,
+    collections::{HashMap, HashSet},
     fs,
     net::SocketAddr,
     path::{Path, PathBuf},
     sync::Arc,
-    time::SystemTime,
 };
 
 /// Listeners for devices. A device logs in with a credential whose entity is its scl: with `user` and `password`, or with its
@@ -75,10 +75,6 @@ pub(crate) struct DeviceLogins {
 }
 
 impl DeviceLogins {
-    pub(crate) fn len(&self) -> usize {
-        self.users.len() + self.fingerprints.len() + self.names.len() + self.patterns.len()
-    }
-
     /// Returns the entity of a device whose certificate has this commonName.
     pub(crate) fn entity_of_name(&self, name: &str) -> Option<String> {
         self.names.get(name).cloned().or_else(|| {
@@ -133,9 +129,10 @@ impl Devices {
     /// Returns the table of parameters, with the operator's.
     pub(super) fn read_mapping(&self) -> Result<Arc<Mapping>, ConfigError> {
         let Some(file) = &self.mapping else { return Ok(Arc::default()) };
-        let wrong = |why: String| wrong_table(file, &why);
         let mapping = read_table(file, |text| Mapping::default().with(text))?;
-        for Row { kind, attribute, .. } in mapping.rows().iter().filter(|row| row.kind != COMMAND) {
+        for row in mapping.rows().iter().filter(|row| row.kind != COMMAND) {
+            let Row { kind, attribute, .. } = row;
+            let wrong = |why: String| wrong_table(file, &format!("line {}: {why}", row.line()));
             let is_managed = |resource_type: &ResourceType| {
                 matches!(resource_type.def().category, Category::MgmtObject | Category::MgmtParameters)
             };
@@ -147,7 +144,7 @@ impl Devices {
             match has_attribute {
                 Some(true) => {}
                 Some(false) => return Err(wrong(format!("{kind} has no attribute {attribute}"))),
-                None => return Err(wrong(format!("{kind} is no type of management objects"))),
+                None => return Err(wrong(format!("{kind} is not a type of management object"))),
             }
         }
         Ok(Arc::new(mapping))
@@ -207,46 +204,37 @@ impl Devices {
 impl Config {
     /// Returns the credentials that devices may have.
     pub(crate) fn device_logins(&self) -> DeviceLogins {
-        self.device_logins_with(self.further.as_ref())
-    }
-
-    fn device_logins_with(&self, further: Option<&FurtherCredentials>) -> DeviceLogins {
-        let further = further.map_or(&[][..], |further| &further.credentials);
+        let further = self.further.as_ref().map_or(&[][..], |further| &further.credentials);
         let mut logins = DeviceLogins::default();
         self.credentials.iter().chain(further).for_each(|entry| logins.add(entry));
         logins
     }
-}
 
-/// The separate file of credentials, which may get further devices while the edge runs.
-pub(crate) struct LoginFile {
-    config: Arc<Config>,
-    file: PathBuf,
-    modified: Option<SystemTime>,
-}
-
-impl LoginFile {
-    /// Returns the file of these settings; `None` if they have none.
-    pub(crate) fn new(config: &Arc<Config>) -> Option<LoginFile> {
-        let file = config.further.as_ref()?.file.clone();
-        let modified = modified(&file);
-        Some(LoginFile { config: Arc::clone(config), file, modified })
+    /// Returns the ids of the scls that have a credential in these settings.
+    pub(crate) fn listed_scls(&self, scl: &Scl) -> HashSet<String> {
+        let further = self.further.iter().flat_map(|further| &further.credentials);
+        self.credentials.iter().chain(further).filter_map(|entry| scl_id(entry, scl)).collect()
     }
 
-    /// Returns the devices' logins if the file has changed since the last look.
-    pub(crate) fn read_if_changed(&mut self) -> Option<Result<DeviceLogins, ConfigError>> {
-        let now = modified(&self.file);
-        if now == self.modified {
-            return None;
+    /// Returns these settings without the credentials of some scls.
+    pub(crate) fn without_scls(&self, ids: &HashSet<String>, scl: &Scl) -> Cow<'_, Config> {
+        let mut config = Cow::Borrowed(self);
+        if !ids.is_empty() {
+            let Config { credentials, further, .. } = config.to_mut();
+            for entries in further.iter_mut().map(|further| &mut further.credentials).chain([credentials]) {
+                entries.retain(|entry| scl_id(entry, scl).is_none_or(|id| !ids.contains(&id)));
+            }
         }
-        self.modified = now;
-        let further = FurtherCredentials::read(&self.file);
-        Some(further.map(|further| self.config.device_logins_with(Some(&further))))
+        config
     }
 }
 
-fn modified(file: &Path) -> Option<SystemTime> {
-    fs::metadata(file).and_then(|file| file.modified()).ok()
+/// Returns the id of the scl that a credential stands for.
+fn scl_id(entry: &CredentialEntry, scl: &Scl) -> Option<String> {
+    match scl.local_path(&entry.entity)?.segments() {
+        [scls, id] if scls == "scls" => Some(id.clone()),
+        _ => None,
+    }
 }
 
 #[cfg(test)]
@@ -272,9 +260,10 @@ mod tests {
             assert_eq!(read(row), Ok(()), "{row}");
         }
         for (row, why) in [
-            ("etsiBattery,colour,X.Y", "etsiBattery has no attribute colour"),
+            ("etsiBattery,colour,X.Y", "line 2: etsiBattery has no attribute colour"),
             ("locationContainer,colour,X.Y", "locationContainer has no attribute colour"),
-            ("container,id,X.Y", "container is no type of management objects"),
+            ("container,id,X.Y", "line 2: container is not a type of management object"),
+            ("\n\netsiBatery,standbyTime,X.Y", "line 4: etsiBatery is not a type of management object"),
         ] {
             assert!(read(row).is_err_and(|error| error.contains(why)), "{row}");
         }

@@ -60,8 +60,9 @@ impl Guard {
         let further = FurtherCredentials::read(file)?;
         let entries = further.entries();
         let config = self.config.with_further(further)?;
+        let removed = self.removed_devices.lock();
         if let Some(identity) = self.identity.get() {
-            identity.listed.send_replace(Arc::new(self.listed(&config, scl)?));
+            identity.listed.send_replace(Arc::new(self.listed(&config.without_scls(&removed, scl), scl)?));
         }
         self.reloaded.send_replace(Arc::new(config));
         info!(entries, "the credentials file was reloaded");

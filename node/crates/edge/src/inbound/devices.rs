@@ -11,6 +11,7 @@ mod commands;
 mod datagrams;
 mod hooks;
 mod intake;
+mod limits;
 mod listeners;
 mod located;
 mod login;
@@ -19,7 +20,9 @@ mod news;
 mod old_devices;
 mod oma_dm;
 mod registry;
+mod removals;
 mod results;
+mod revocable_cache;
 mod sessions;
 mod stored;
 mod trace;
@@ -29,8 +32,9 @@ mod writer;
 
 pub(crate) use listeners::DeviceListeners;
 pub(crate) use lwm2m::LwM2m;
+pub(crate) use removals::{REMOVED, Removals};
 
-use crate::{config::LoginFile, metrics::Metrics};
+use crate::{guard::Guard, metrics::Metrics};
 use banyan_binding::{
     http::{Response, Service},
     identity::Peer,
@@ -53,24 +57,18 @@ use http::{HeaderValue, Method, Request, StatusCode, header, request::Parts};
 use hyper::body::Incoming;
 use intake::Intake;
 use located::Locator;
-use login::Logins;
+use login::{Authenticated, Logins};
 use oma_dm::DmSessions;
 use registry::Registry;
 use results::Results;
 use sessions::{NewSession, OpenSession, Sessions};
-use std::{mem, sync::Arc, time::Duration};
-use tokio::{
-    task::spawn_blocking,
-    time::{Instant, sleep},
-};
-use tokio_util::sync::CancellationToken;
+use std::{mem, net::SocketAddr, sync::Arc, time::Duration};
+use tokio::time::Instant;
 use trace::Trace;
 use tracing::{info, warn};
 use wake::ConnectionRequests;
 use writer::Writer;
 
-/// Interval of checks for further credentials.
-const LOGINS_CHECK: Duration = Duration::from_secs(5);
 /// Retry-After for a session that cannot begin, in seconds.
 const RETRY_AFTER: u32 = 30;
 /// Number of the change that gives a device its credentials for connection requests.
@@ -99,6 +97,9 @@ pub(crate) struct Devices {
     pub(crate) client: Client,
     /// Time limit for requests to the tree.
     pub(crate) timeout: Duration,
+    guard: Arc<Guard>,
+    /// The address of the listener without TLS, as configured.
+    plain_address: Option<SocketAddr>,
     pub(crate) logins: Arc<Logins>,
     pub(crate) mapping: Arc<Mapping>,
     /// True if devices behind NAT can be asked for sessions.
@@ -108,37 +109,6 @@ pub(crate) struct Devices {
     pub(crate) dm: DmSessions,
     results: Results,
     pub(crate) metrics: Arc<Metrics>,
-}
-
-/// Lets the devices log in that the separate file of credentials names, whenever it changes.
-async fn follow_logins(mut file: LoginFile, logins: Arc<Logins>, stop: CancellationToken) {
-    loop {
-        tokio::select! {
-            () = sleep(LOGINS_CHECK) => {}
-            () = stop.cancelled() => return,
-        }
-        // It may be long.
-        let Ok((returned_file, new_logins)) = spawn_blocking(move || {
-            let new_logins = file.read_if_changed();
-            (file, new_logins)
-        })
-        .await
-        else {
-            return;
-        };
-        file = returned_file;
-        match new_logins {
-            None => {}
-            Some(Ok(device_logins)) => {
-                info!(credentials = device_logins.len(), "the credentials of devices have changed");
-                logins.replace(device_logins);
-            }
-            Some(Err(error)) => {
-                let error = &error as &dyn std::error::Error;
-                warn!(error, "the credentials of devices cannot be read: those of before stay");
-            }
-        }
-    }
 }
 
 impl Devices {
@@ -164,10 +134,14 @@ impl Devices {
             self.metrics.devices.full.inc();
             return try_later("too many devices at once");
         }
-        let device = match self.logins.check(scl, head, inform, peer).await {
-            Ok(device) => device,
-            Err(response) => return *response,
-        };
+        let Authenticated { device, proof, is_new_password } =
+            match self.logins.check(scl, head, inform, peer).await {
+                Ok(authenticated) => authenticated,
+                Err(response) => return *response,
+            };
+        if let Err(response) = self.count_device(scl, &device) {
+            return *response;
+        }
         let mut state = match self.client.device(&device.child("mgmtObjs"), self.deadline()).await {
             Ok(state) => state,
             Err(error) => {
@@ -194,7 +168,12 @@ impl Devices {
         let plan = SessionPlan {
             mapping: Arc::clone(&self.mapping),
             commands: commands::of_session(&state.commands),
-            changes: self.credentials(&device, inform).await.into_iter().chain(changes(&state)).collect(),
+            changes: self
+                .credentials(&device, inform, is_new_password)
+                .await
+                .into_iter()
+                .chain(changes(&state))
+                .collect(),
             additions: additions(&state),
             describe: describes,
             objects: news::objects_to_read(&state, describes),
@@ -211,7 +190,7 @@ impl Devices {
             names_max: memory.map(|memory| memory.names_max),
         };
         let (session, answer) = Session::begin(envelope, inform, plan, now());
-        let mut new = NewSession { device: device.clone(), session, state, describes, trace };
+        let mut new = NewSession { device: device.clone(), proof, session, state, describes, trace };
         new.trace.add_sent(&answer);
         // An answer confirms the events, so what they show is stored before it.
         let outcomes = new.session.take_outcomes();
@@ -232,10 +211,11 @@ impl Devices {
         response
     }
 
-    /// Returns the credentials for connection requests that a device should have. It gets them whenever it starts.
-    async fn credentials(&self, device: &Path, inform: &Inform) -> Option<Change> {
+    /// Returns the credentials for connection requests that a device should have. It gets them whenever it starts, and when
+    /// it has a new password, from which they are derived.
+    async fn credentials(&self, device: &Path, inform: &Inform, is_new_password: bool) -> Option<Change> {
         let starts = |event: &Event| matches!(event.code.as_str(), "0 BOOTSTRAP" | "1 BOOT");
-        if !inform.events.iter().any(starts) {
+        if !is_new_password && !inform.events.iter().any(starts) {
             return None;
         }
         let (user, password) = self.logins.for_connection_requests(device).await?;
@@ -247,9 +227,31 @@ impl Devices {
         })
     }
 
-    /// Takes the session that a request belongs to. A device that returns no cookie can prove itself again. Its connection counts
-    /// only where an operator has said that no proxy shares it (decision 61).
+    /// Takes the session that a request belongs to. The session ends if its credential is no longer valid.
     async fn session_of(&self, scl: &Scl, head: &Parts, peer: &Peer) -> Result<OpenSession, Box<Response>> {
+        let open = self.take_session(scl, head, peer).await?;
+        self.wait_for_turn(scl, &open.device).await;
+        match self.logins.is_still_valid(scl, &open.device, &open.proof, peer.address).await {
+            Ok(true) => Ok(open),
+            Ok(false) => {
+                self.record_revoked_session(&open.device);
+                Err(self.logins.challenge(false).into())
+            }
+            Err(response) => {
+                self.sessions.put_back(open);
+                Err(response)
+            }
+        }
+    }
+
+    fn record_revoked_session(&self, device: &Path) {
+        self.metrics.devices.refused.inc();
+        info!(%device, "a session ends: its credential is no longer valid");
+    }
+
+    /// Takes the session that a request names. A device that returns no cookie can prove itself again. Its connection counts
+    /// only where an operator has said that no proxy shares it (decision 61).
+    async fn take_session(&self, scl: &Scl, head: &Parts, peer: &Peer) -> Result<OpenSession, Box<Response>> {
         let unknown = || Box::new(self.logins.challenge(false));
         let numbers = sessions::numbers(&head.headers);
         if !numbers.is_empty() {
@@ -339,6 +341,9 @@ impl Devices {
 impl Service for Devices {
     async fn call(&self, request: Request<Incoming>, peer: &Peer) -> Response {
         let (head, body) = request.into_parts();
+        if let Err(response) = self.check_source(&head, peer).await {
+            return *response;
+        }
         if head.method != Method::POST {
             let mut response = plain(StatusCode::METHOD_NOT_ALLOWED, "only POST");
             response.headers_mut().insert(header::ALLOW, HeaderValue::from_static("POST"));

@@ -1,7 +1,7 @@
 //! The messages of a device, and the values in them.
 
 use super::{element::Element, login::Credentials, login::hash_of_body, wbxml};
-use crate::document::DocumentError;
+use crate::{document::DocumentError, login::Nonces};
 use base64::{Engine, prelude::BASE64_STANDARD};
 
 /// The content types of messages. An answer has that of the request.
@@ -48,6 +48,11 @@ pub enum ReadError {
 }
 
 impl Request {
+    /// Returns true if the message has credentials that prove this [`secret`](super::secret). `now`: seconds since 1970.
+    pub fn proves(&self, secret: &str, nonces: &Nonces, now: u64) -> bool {
+        self.credentials.as_ref().is_some_and(|given| given.prove(secret, &self.hash, nonces, now))
+    }
+
     /// Reads a message. `hmac`: the HTTP header `x-syncml-hmac`.
     ///
     /// # Errors

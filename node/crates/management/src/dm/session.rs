@@ -9,7 +9,7 @@
 
 use super::{
     element::Element,
-    login::{Account, Challenge, Scheme},
+    login::{Account, Challenge, Scheme, secret},
     message::{Item, Object, Request, write},
 };
 use crate::login::Nonces;
@@ -282,6 +282,12 @@ impl Session {
         }
         self.request = request;
         self.read(nonces, now)
+    }
+
+    /// Replaces the password of both ends, for a device that has several and has not logged in yet.
+    pub fn set_password(&mut self, user: &str, password: &str) {
+        self.account.device_secret = secret(user, password);
+        password.clone_into(&mut self.account.server_password);
     }
 
     /// Returns true if the device has proved its password.

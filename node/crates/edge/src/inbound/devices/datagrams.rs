@@ -5,12 +5,15 @@
 //! the tree is right again, but not who it is. So a device is also asked at the new ports of its NAT. The others there ignore a
 //! request that is not signed for them.
 
+use banyan_binding::coap::{DatagramPath, DatagramSocket};
 use banyan_management::cwmp::{connection_request, stun_answer};
+use lru::LruCache;
 use parking_lot::Mutex;
 use std::{
-    collections::{HashMap, VecDeque},
+    collections::VecDeque,
     io,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket as StdSocket},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    num::NonZeroUsize,
     sync::Arc,
     time::Duration,
 };
@@ -31,15 +34,15 @@ const STUN_HEAD: usize = 20;
 /// Attribute of a device whose NAT has given it another address (TR-069 annex G).
 const BINDING_CHANGE: [u8; 2] = [0xC0, 0x02];
 /// Limits of the addresses outside, and of the new ports of each, in memory.
-const NATS_MAX: usize = 100_000;
+const NATS_MAX: NonZeroUsize = NonZeroUsize::new(100_000).expect("more than 0");
 const NEW_PORTS_MAX: usize = 16;
 
 /// The port for datagrams.
 pub(crate) struct DatagramPort {
     /// `None` if devices behind NAT are not served.
-    socket: Option<UdpSocket>,
+    socket: Option<DatagramSocket>,
     local_address: SocketAddr,
-    new_ports: NewPorts,
+    nats: Nats,
     /// User and password of boxes that keep their own for connection requests, by whatever way these come.
     pub(super) box_login: Option<(String, String)>,
 }
@@ -52,13 +55,19 @@ impl DatagramPort {
     ) -> io::Result<DatagramPort> {
         let socket = UdpSocket::bind(address).await?;
         let local_address = socket.local_addr()?;
+        let socket = DatagramSocket::new(Arc::new(socket))?;
         Ok(DatagramPort { socket: Some(socket), local_address, ..DatagramPort::closed(box_login) })
     }
 
     /// Returns a port that serves nobody behind NAT.
     pub(crate) fn closed(box_login: Option<(String, String)>) -> DatagramPort {
         let local_address = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
-        DatagramPort { socket: None, local_address, new_ports: NewPorts::default(), box_login }
+        DatagramPort { socket: None, local_address, nats: Nats::default(), box_login }
+    }
+
+    /// Returns its address; `None` if it is closed.
+    pub(super) fn address(&self) -> Option<SocketAddr> {
+        self.socket.as_ref().map(|_| self.local_address)
     }
 
     /// Answers STUN binding requests.
@@ -67,20 +76,17 @@ impl DatagramPort {
         let mut datagram = [0; DATAGRAM_BYTES_MAX];
         loop {
             let received = tokio::select! {
-                received = socket.recv_from(&mut datagram) => received,
+                received = socket.receive(&mut datagram) => received,
                 () = stop.cancelled() => return,
             };
             match received {
-                Ok((length, from)) => {
+                Ok((length, path)) => {
                     let request = &datagram[..length];
-                    let Some((answer, to)) = stun_answer(request, from, self.local_address_towards(from))
-                    else {
-                        continue;
-                    };
-                    if tells_change(request) {
-                        self.new_ports.add(from);
-                    }
-                    if let Err(error) = socket.send_to(&answer, to).await {
+                    let local_ip = path.local.unwrap_or(self.local_address.ip());
+                    let local_address = SocketAddr::new(local_ip, self.local_address.port());
+                    let Some((answer, to)) = stun_answer(request, path.peer, local_address) else { continue };
+                    self.nats.record(path, tells_change(request));
+                    if let Err(error) = socket.send(&answer, path_to(to, path.local)).await {
                         debug!(%error, %to, "a STUN answer was not sent");
                     }
                 }
@@ -92,24 +98,6 @@ impl DatagramPort {
         }
     }
 
-    /// Returns the address that a device sees of this port. A socket for all addresses of the machine does not know it, so the
-    /// kernel is asked for the way to the device, on which the answer leaves, too.
-    fn local_address_towards(&self, device: SocketAddr) -> SocketAddr {
-        if !self.local_address.ip().is_unspecified() {
-            return self.local_address;
-        }
-        let any: IpAddr = match device {
-            SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
-            SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
-        };
-        let route = StdSocket::bind((any, 0)).and_then(|socket| {
-            // Sends nothing.
-            socket.connect(device)?;
-            socket.local_addr()
-        });
-        route.map_or(self.local_address, |route| SocketAddr::new(route.ip(), self.local_address.port()))
-    }
-
     /// Asks the device at this address to open a session. `login`: what it should know. Returns false without a port.
     pub(super) async fn request_connection(
         &self,
@@ -117,8 +105,12 @@ impl DatagramPort {
         login: (String, String),
     ) -> io::Result<bool> {
         let Some(socket) = &self.socket else { return Ok(false) };
-        let targets: Vec<SocketAddr> =
-            [address].into_iter().chain(self.new_ports.other_addresses(address)).collect();
+        let Nat { local, new_ports } = self.nats.get(address.ip());
+        let other_ports = new_ports.into_iter().filter(|port| *port != address.port());
+        let targets: Vec<SocketAddr> = [address]
+            .into_iter()
+            .chain(other_ports.map(|port| SocketAddr::new(address.ip(), port)))
+            .collect();
         let mut requests = Vec::new();
         for (user, password) in [Some(&login), self.box_login.as_ref()].into_iter().flatten() {
             let now = super::now();
@@ -128,12 +120,18 @@ impl DatagramPort {
         }
         for _ in 0..COPIES {
             for (to, request) in &requests {
-                socket.send_to(request.as_bytes(), to).await?;
+                socket.send(request.as_bytes(), path_to(*to, local)).await?;
             }
             sleep(COPY_PAUSE).await;
         }
         Ok(true)
     }
+}
+
+fn path_to(peer: SocketAddr, local: Option<IpAddr>) -> DatagramPath {
+    let mut path = DatagramPath::to(peer);
+    path.local = local;
+    path
 }
 
 /// Returns true for a binding request of a device that has got another address outside.
@@ -148,33 +146,43 @@ fn tells_change(request: &[u8]) -> bool {
     false
 }
 
-/// Ports that NATs have given to devices lately, by the address of the NAT; the newest port comes last.
-#[derive(Default)]
-struct NewPorts(Mutex<HashMap<IpAddr, VecDeque<u16>>>);
+/// The NATs that devices have sent binding requests through, by their public address.
+struct Nats(Mutex<LruCache<IpAddr, Nat>>);
 
-impl NewPorts {
-    fn add(&self, device: SocketAddr) {
-        let mut nats = self.0.lock();
-        if nats.len() >= NATS_MAX {
-            // The devices tell their new addresses in a session, too.
-            nats.clear();
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+struct Nat {
+    /// The address of this machine that its devices send to. The NAT drops datagrams from any other.
+    local: Option<IpAddr>,
+    /// Ports that it has recently assigned to devices; the newest comes last.
+    new_ports: VecDeque<u16>,
+}
+
+impl Default for Nats {
+    fn default() -> Nats {
+        Nats(Mutex::new(LruCache::sparse(NATS_MAX)))
+    }
+}
+
+impl Nats {
+    /// Records a binding request. `has_changed`: the device reports that it has got another port.
+    fn record(&self, path: DatagramPath, has_changed: bool) {
+        if path.local.is_none() && !has_changed {
+            return;
         }
-        let ports = nats.entry(device.ip().to_canonical()).or_default();
-        ports.retain(|port| *port != device.port());
-        ports.push_back(device.port());
-        if ports.len() > NEW_PORTS_MAX {
-            ports.pop_front();
+        let mut nats = self.0.lock();
+        let Nat { local, new_ports } = nats.get_or_insert_mut(path.peer.ip().to_canonical(), Nat::default);
+        *local = path.local;
+        if has_changed {
+            new_ports.retain(|port| *port != path.peer.port());
+            new_ports.push_back(path.peer.port());
+            if new_ports.len() > NEW_PORTS_MAX {
+                new_ports.pop_front();
+            }
         }
     }
 
-    /// Returns the other places at which the device of this address may be by now.
-    fn other_addresses(&self, address: SocketAddr) -> Vec<SocketAddr> {
-        let nats = self.0.lock();
-        let ports = nats.get(&address.ip().to_canonical()).into_iter().flatten();
-        ports
-            .filter(|port| **port != address.port())
-            .map(|port| SocketAddr::new(address.ip(), *port))
-            .collect()
+    fn get(&self, address: IpAddr) -> Nat {
+        self.0.lock().get(&address.to_canonical()).cloned().unwrap_or_default()
     }
 }
 
@@ -197,18 +205,52 @@ mod tests {
         assert!(!tells_change(&head[1..]));
     }
 
+    fn nat(number: usize) -> IpAddr {
+        Ipv4Addr::from_bits(u32::try_from(number).expect("a small number")).into()
+    }
+
     #[test]
     fn the_newest_ports_of_a_nat_are_kept() {
-        let ports = NewPorts::default();
-        let address = |port| SocketAddr::from(([192, 0, 2, 1], port));
-        for port in [1, 2, 1] {
-            ports.add(address(port));
+        let nats = Nats::default();
+        let change = |port| nats.record(DatagramPath::to(SocketAddr::new(nat(1), port)), true);
+        [1, 2, 1].into_iter().for_each(change);
+        assert_eq!(nats.get(nat(1)).new_ports, [2, 1]);
+        assert_eq!(nats.get(nat(2)), Nat::default());
+        (10..100).for_each(change);
+        assert_eq!(nats.get(nat(1)).new_ports, Vec::from_iter(84..100));
+    }
+
+    #[test]
+    fn a_full_cache_evicts_only_the_oldest_nat() {
+        let nats = Nats::default();
+        for number in 0..=NATS_MAX.get() {
+            nats.record(DatagramPath::to(SocketAddr::new(nat(number), 7)), true);
         }
-        assert_eq!(ports.other_addresses(address(7)), [address(2), address(1)]);
-        assert_eq!(ports.other_addresses(address(1)), [address(2)], "it is asked there anyway");
-        assert_eq!(ports.other_addresses(SocketAddr::from(([192, 0, 2, 9], 7))), []);
-        (10..100).for_each(|port| ports.add(address(port)));
-        let addresses = ports.other_addresses(address(7));
-        assert!(addresses.len() == NEW_PORTS_MAX && addresses.ends_with(&[address(99)]), "{addresses:?}");
+        assert_eq!([0, 1].map(|number| nats.get(nat(number)).new_ports.len()), [0, 1]);
+    }
+
+    #[tokio::test]
+    async fn a_wildcard_port_sends_from_the_address_that_the_device_uses() {
+        let port = DatagramPort::bind((Ipv4Addr::UNSPECIFIED, 0).into(), None).await.expect("a free port");
+        let port = Arc::new(port);
+        let stop = CancellationToken::new();
+        tokio::spawn(Arc::clone(&port).serve(stop.clone()));
+        let server = SocketAddr::from(([127, 0, 0, 2], port.local_address.port()));
+        let device = UdpSocket::bind("127.0.0.1:0").await.expect("a free port");
+        let next_source = async || {
+            let mut datagram = [0; DATAGRAM_BYTES_MAX];
+            let received =
+                tokio::time::timeout(Duration::from_secs(30), device.recv_from(&mut datagram)).await;
+            received.expect("a datagram in time").expect("a datagram").1
+        };
+
+        let mut binding_request = [0; STUN_HEAD];
+        binding_request[1] = 1;
+        device.send_to(&binding_request, server).await.expect("sent");
+        assert_eq!(next_source().await, server, "the STUN response");
+        let address = device.local_addr().expect("bound");
+        assert!(port.request_connection(address, Default::default()).await.expect("sent"));
+        assert_eq!(next_source().await, server, "the connection request");
+        stop.cancel();
     }
 }

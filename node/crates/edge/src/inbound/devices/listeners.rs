@@ -2,12 +2,12 @@
 
 use super::{
     ConnectionRequests, DatagramPort, Devices, Hooks, Locator, Logins, Registry, Results, Sessions, Writer,
-    follow_logins, old_devices::DeviceTls,
+    old_devices::DeviceTls,
 };
 use crate::{
     Config, ConfigError,
     cluster::Revocable,
-    config::{LoginFile, millis},
+    config::millis,
     inbound::{ClusterContext, EdgeContext, Inbound, Port, StartError},
     outbound::Outbound,
 };
@@ -16,9 +16,11 @@ use banyan_binding::{
     tls::{KeyFiles, OldSuites},
 };
 use banyan_management::mapping::Mapping;
-use std::sync::Arc;
+use std::{net::SocketAddr, sync::Arc};
 use tokio::task::JoinSet;
 use tracing::info;
+
+const TLS_SETTING: &str = "devices.listen_tls";
 
 /// The listeners for managed devices.
 pub(crate) struct DeviceListeners {
@@ -41,7 +43,7 @@ impl DeviceListeners {
     pub(crate) async fn bind(config: &Config, mapping: Arc<Mapping>) -> Result<DeviceListeners, StartError> {
         let settings = &config.devices;
         let plain = Port::bind("devices.listen", settings.listen)?;
-        let tls = Port::bind("devices.listen_tls", settings.listen_tls)?;
+        let tls = Port::bind(TLS_SETTING, settings.listen_tls)?;
         let login = settings.wake_user.clone().zip(settings.wake_password.clone());
         let datagrams = match (settings.listens(), settings.listen_udp) {
             (false, _) => None,
@@ -61,6 +63,11 @@ impl Inbound for DeviceListeners {
         self.plain.iter().chain(&self.tls).collect()
     }
 
+    fn datagram_addresses(&self) -> Vec<(&'static str, SocketAddr)> {
+        let address = self.datagrams.as_ref().and_then(|port| port.address());
+        address.map(|address| ("devices.listen_udp", address)).into_iter().collect()
+    }
+
     fn serve(&mut self, edge: &EdgeContext, tasks: &mut JoinSet<()>) -> Result<(), StartError> {
         let EdgeContext { config, client, metrics, .. } = edge;
         let tls = edge.contact_tls.clone();
@@ -68,20 +75,14 @@ impl Inbound for DeviceListeners {
         self.hooks = Some(Arc::new(Hooks { client: hook_client, addresses: config.devices.hooks()? }));
         let Some(datagrams) = self.datagrams.clone() else { return Ok(()) };
         let registry = Arc::new(Registry::new(client.clone()));
-        let logins = Arc::new(Logins::new(
-            config.device_logins(),
-            Arc::clone(&registry),
-            config.open,
-            config.plaintext_credentials,
-            Arc::clone(metrics),
-        ));
-        if let Some(file) = LoginFile::new(config) {
-            tasks.spawn(follow_logins(file, Arc::clone(&logins), edge.stop.clone()));
-        }
+        let logins =
+            Arc::new(Logins::new(edge.guard.credentials(), Arc::clone(&registry), Arc::clone(metrics)));
         let sessions = Arc::new(Sessions::new(config.devices.direct));
         let manager = Arc::new(Devices {
             client: client.clone(),
             timeout: millis(config.request_timeout_ms),
+            guard: Arc::clone(&edge.guard),
+            plain_address: config.devices.listen,
             logins: Arc::clone(&logins),
             mapping: Arc::clone(&self.mapping),
             takes_datagrams: config.devices.listen_udp.is_some(),
@@ -93,7 +94,7 @@ impl Inbound for DeviceListeners {
         });
         tasks.spawn(datagrams.serve(edge.stop.clone()));
         let is_old = config.devices.old_suites;
-        let with_tls = old_suites(config)?.or(edge.tls.clone());
+        let with_tls = old_suites(config)?.or(edge.tls_of(TLS_SETTING));
         let with_tls = with_tls.map(|channel| Arc::new(DeviceTls::new(channel, is_old)) as Arc<dyn Channel>);
         let without_tls: Arc<dyn Channel> = Arc::new(Plain);
         for (port, channel) in [(self.plain.take(), Some(without_tls)), (self.tls.take(), with_tls)] {
@@ -138,7 +139,12 @@ impl Inbound for DeviceListeners {
 fn old_suites(config: &Config) -> Result<Option<Arc<dyn Channel>>, ConfigError> {
     let Some(files) = config.tls.as_ref().filter(|_| config.devices.old_suites) else { return Ok(None) };
     let keys = KeyFiles { certificate: files.certificate.clone(), key: files.key.clone() };
-    let channel = OldSuites::read(keys, files.clients()?)
+    let read = if files.is_optional_at(TLS_SETTING) {
+        OldSuites::with_optional_certificate
+    } else {
+        OldSuites::read
+    };
+    let channel = read(keys, files.clients()?)
         .map_err(|source| ConfigError::Tls { setting: "devices.old_suites", source: source.into() })?;
     Ok(Some(Arc::new(channel)))
 }

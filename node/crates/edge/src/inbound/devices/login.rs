@@ -1,7 +1,11 @@
 //! Logs devices in, and knows the credentials for connection requests to them.
 
-use super::{Registry, now, plain, registry::RegisteredDevice, try_later};
-use crate::{config::DeviceLogins, metrics::Metrics};
+use super::{
+    REMOVED, Registry, now, plain,
+    registry::{Password, RegisteredDevice},
+    try_later,
+};
+use crate::{Config, config::DeviceLogins, metrics::Metrics};
 use banyan_binding::{
     http::Response,
     identity::{Peer, certificate_alias},
@@ -12,45 +16,99 @@ use banyan_management::{
     cwmp::{DeviceId, Inform},
     login::{self, Login, Nonce, Nonces},
 };
-use banyan_model::{Path, Scl};
+use banyan_model::{Path, Scl, security::KeyRef};
+use banyan_program::clock;
 use http::{HeaderValue, StatusCode, header, request::Parts};
-use parking_lot::RwLock;
+use parking_lot::Mutex;
 use std::{collections::HashMap, net::SocketAddr, sync::Arc};
+use tokio::sync::watch;
 use tracing::warn;
+
+/// The credential that a session was opened with. It is checked again for each request of the session.
+#[derive(Clone)]
+pub(super) enum Proof {
+    /// The edge is open.
+    Open,
+    /// A password in the settings.
+    Listed { user: String, password: String },
+    /// A password that the cluster holds.
+    Registered { user: String, key: KeyRef },
+    /// A client certificate, in the settings or known to the cluster by its commonName.
+    Certificate(Certificate),
+}
+
+/// The parts of a client certificate that identify a device.
+#[derive(Clone)]
+pub(super) struct Certificate {
+    fingerprint: [u8; 32],
+    /// Its commonName; empty if it has none.
+    name: String,
+    expires_ms: i64,
+}
+
+/// A device with one of its credentials.
+#[derive(Clone)]
+pub(super) struct Authenticated {
+    /// Its scl or attachedDevice.
+    pub(super) device: Path,
+    pub(super) proof: Proof,
+    /// True if the credential is a new password that the device has not used before.
+    pub(super) is_new_password: bool,
+}
+
+impl Authenticated {
+    fn new(device: Path, proof: Proof) -> Authenticated {
+        Authenticated { device, proof, is_new_password: false }
+    }
+
+    /// Returns the passwords of a device in the cluster, each with what it proves.
+    fn by_password<'a>(
+        user: &'a str,
+        device: &'a RegisteredDevice,
+    ) -> impl Iterator<Item = (&'a String, Authenticated)> {
+        device.passwords.iter().enumerate().map(|(position, Password { text, key })| {
+            let proof = Proof::Registered { user: user.to_owned(), key: key.clone() };
+            (text, Authenticated { device: path_of(device), proof, is_new_password: position > 0 })
+        })
+    }
+}
+
+impl Certificate {
+    fn of(peer: &Peer) -> Option<Certificate> {
+        let leaf = peer.certificates.first()?;
+        Some(Certificate {
+            fingerprint: certificate::sha256(leaf),
+            name: certificate::common_name(leaf).ok().flatten().unwrap_or_default(),
+            expires_ms: certificate::expires(leaf).ok()?.saturating_mul(1_000),
+        })
+    }
+}
 
 /// Users with their passwords and devices.
 struct Accounts {
+    /// The settings that they come from.
+    config: Arc<Config>,
     logins: DeviceLogins,
     /// Users by the paths of their devices.
     users: HashMap<String, String>,
 }
 
 impl Accounts {
-    fn new(logins: DeviceLogins) -> Arc<Accounts> {
+    fn new(config: Arc<Config>) -> Arc<Accounts> {
+        let logins = config.device_logins();
         let device = |(user, (_, entity)): (&String, &(String, String))| {
             entity.find("/scls/").map(|at| (entity[at..].to_owned(), user.clone()))
         };
         let users = logins.users.iter().filter_map(device).collect();
-        Arc::new(Accounts { logins, users })
+        Arc::new(Accounts { config, logins, users })
     }
-
-    /// Returns the entity that the device has proved by its certificate.
-    fn entity_of_certificate(&self, peer: &Peer) -> Option<String> {
-        let leaf = peer.certificates.first()?;
-        let fingerprint = self.logins.fingerprints.get(&certificate::sha256(leaf)).cloned();
-        fingerprint.or_else(|| self.logins.entity_of_name(&common_name(peer)))
-    }
-}
-
-/// Returns the commonName of a device's certificate; empty if it has none.
-fn common_name(peer: &Peer) -> String {
-    let leaf = peer.certificates.first();
-    leaf.and_then(|leaf| certificate::common_name(leaf).ok().flatten()).unwrap_or_default()
 }
 
 /// The devices that may log in.
 pub(crate) struct Logins {
-    accounts: RwLock<Arc<Accounts>>,
+    /// The settings with the current contents of the credentials file.
+    config: watch::Receiver<Arc<Config>>,
+    accounts: Mutex<Arc<Accounts>>,
     /// Further devices, which the cluster knows.
     registry: Arc<Registry>,
     /// True if devices need no password: their user, or else their serial number, is their scl.
@@ -63,25 +121,26 @@ pub(crate) struct Logins {
 
 impl Logins {
     pub(crate) fn new(
-        logins: DeviceLogins,
+        config: watch::Receiver<Arc<Config>>,
         registry: Arc<Registry>,
-        open: bool,
-        plaintext: bool,
         metrics: Arc<Metrics>,
     ) -> Logins {
         // Every stranger gets a nonce, so its key must not come from the passwords: they could be guessed by it.
         let nonces = Nonces::new(&rand::random::<[u8; 32]>());
-        let accounts = RwLock::new(Accounts::new(logins));
-        Logins { accounts, registry, open, plaintext, nonces, metrics }
-    }
-
-    /// Lets these devices log in from now on, and no others.
-    pub(crate) fn replace(&self, logins: DeviceLogins) {
-        *self.accounts.write() = Accounts::new(logins);
+        let current = Arc::clone(&config.borrow());
+        let open = current.open;
+        let plaintext = current.plaintext_credentials;
+        let accounts = Mutex::new(Accounts::new(current));
+        Logins { config, accounts, registry, open, plaintext, nonces, metrics }
     }
 
     fn accounts(&self) -> Arc<Accounts> {
-        Arc::clone(&self.accounts.read())
+        let mut accounts = self.accounts.lock();
+        let current = Arc::clone(&self.config.borrow());
+        if !Arc::ptr_eq(&accounts.config, &current) {
+            *accounts = Accounts::new(current);
+        }
+        Arc::clone(&accounts)
     }
 
     /// Returns the scl or attachedDevice that a device has proved, or the response that lets it try again.
@@ -91,7 +150,7 @@ impl Logins {
         head: &Parts,
         inform: &Inform,
         peer: &Peer,
-    ) -> Result<Path, Box<Response>> {
+    ) -> Result<Authenticated, Box<Response>> {
         let strangers = &self.metrics.strangers;
         let result = match self.authenticate(scl, head, peer).await {
             Err(ProofFailure::Unknown) if self.open => self.device_of_inform(inform, peer),
@@ -99,11 +158,19 @@ impl Logins {
         };
         let id = &inform.device;
         let source = peer.address;
+        let result = match result {
+            Ok(authenticated) if self.admit(&authenticated, source).await? => Ok(authenticated),
+            Ok(Authenticated { device, .. }) => {
+                Err(ProofFailure::Refused(device.name().unwrap_or_default().to_owned(), REMOVED))
+            }
+            failure => failure,
+        };
         match &result {
             Ok(_) => strangers.remove(id, source),
             // Usually it logs in now, but it may have nothing else.
             Err(ProofFailure::Unknown) if !peer.certificates.is_empty() => {
-                strangers.add(id, &common_name(peer), source, "its certificate is not listed");
+                let name = Certificate::of(peer).map(|certificate| certificate.name).unwrap_or_default();
+                strangers.add(id, &name, source, "its certificate is not listed");
             }
             Err(ProofFailure::Unknown) => {
                 strangers.challenge(id, "", source, "it does not log in: has it a user and a password?");
@@ -121,6 +188,68 @@ impl Logins {
         result.map_err(|failure| self.response(failure))
     }
 
+    /// Completes the login of a device, which revokes its earlier passwords. Returns false if the device was removed.
+    ///
+    /// # Errors
+    /// The response if the cluster does not respond.
+    pub(super) async fn admit(
+        &self,
+        authenticated: &Authenticated,
+        source: SocketAddr,
+    ) -> Result<bool, Box<Response>> {
+        let Authenticated { device, proof, is_new_password } = authenticated;
+        if let Proof::Registered { key, .. } = proof {
+            if *is_new_password {
+                self.registry.confirm(key, source).await.map_err(not_answered)?;
+            }
+            // A removed device has no keys.
+            return Ok(true);
+        }
+        let is_removed = self.is_removed(device).await?;
+        if is_removed {
+            self.metrics.devices.refused.inc();
+            warn!(%device, %source, why = REMOVED, "the login of a device was refused");
+        }
+        Ok(!is_removed)
+    }
+
+    /// Returns true if the credential of an open session is still valid for its device.
+    ///
+    /// # Errors
+    /// The response if the cluster does not respond.
+    pub(super) async fn is_still_valid(
+        &self,
+        scl: &Scl,
+        device: &Path,
+        proof: &Proof,
+        source: SocketAddr,
+    ) -> Result<bool, Box<Response>> {
+        let is_valid = match proof {
+            Proof::Open => true,
+            Proof::Listed { user, password } => {
+                self.accounts().logins.users.get(user).is_some_and(|listed| {
+                    listed.0 == *password && scl.local_path(&scl.entity(&listed.1).0).as_ref() == Some(device)
+                })
+            }
+            Proof::Registered { user, key } => {
+                let registered = self.find_device(user, source).await?;
+                return Ok(registered.is_some_and(|registered| {
+                    path_of(&registered) == *device
+                        && registered.passwords.iter().any(|password| password.key == *key)
+                }));
+            }
+            Proof::Certificate(certificate) => {
+                let entity = self.entity_of_certificate(scl, certificate, source).await?;
+                entity.and_then(|entity| scl.local_path(&scl.entity(&entity).0)).as_ref() == Some(device)
+            }
+        };
+        Ok(is_valid && !self.is_removed(device).await?)
+    }
+
+    async fn is_removed(&self, device: &Path) -> Result<bool, Box<Response>> {
+        self.registry.removals.is_removed(device).await.map_err(not_answered)
+    }
+
     /// Returns the device that a request within a session proves by itself; `None` if it has no credentials. A connection proves
     /// nothing: many devices can share one between a proxy and this edge (decision 61).
     ///
@@ -133,14 +262,17 @@ impl Logins {
         peer: &Peer,
     ) -> Result<Option<Path>, Box<Response>> {
         match self.authenticate(scl, head, peer).await {
-            Ok(device) => Ok(Some(device)),
+            Ok(Authenticated { device, .. }) if self.is_removed(&device).await? => {
+                Err(self.challenge(false).into())
+            }
+            Ok(Authenticated { device, .. }) => Ok(Some(device)),
             Err(ProofFailure::Unknown) => Ok(None),
             Err(failure) => Err(self.response(failure)),
         }
     }
 
     /// Returns the scl of a device that needs no password, by its serial number.
-    fn device_of_inform(&self, inform: &Inform, peer: &Peer) -> Result<Path, ProofFailure> {
+    fn device_of_inform(&self, inform: &Inform, peer: &Peer) -> Result<Authenticated, ProofFailure> {
         open_device(&inform.device.serial_number).ok_or_else(|| {
             let why = "a device needs a user or a serial number";
             warn!(source = %peer.address, why, "a device was refused");
@@ -160,21 +292,24 @@ impl Logins {
     }
 
     /// Returns the scl or attachedDevice that a request proves by its certificate or its Authorization.
-    async fn authenticate(&self, scl: &Scl, head: &Parts, peer: &Peer) -> Result<Path, ProofFailure> {
+    async fn authenticate(
+        &self,
+        scl: &Scl,
+        head: &Parts,
+        peer: &Peer,
+    ) -> Result<Authenticated, ProofFailure> {
         let header = head.headers.get(header::AUTHORIZATION).and_then(|header| header.to_str().ok());
         let login = header.and_then(Login::read);
         if self.open {
             return login.and_then(|login| open_device(login.user())).ok_or(ProofFailure::Unknown);
         }
-        let accounts = self.accounts();
-        if let Some(entity) = accounts.entity_of_certificate(peer) {
-            return self.device_of_entity(scl, &entity);
-        }
-        let name = common_name(peer);
-        if !name.is_empty()
-            && let Some(device) = self.find_device(&certificate_alias(&name), peer.address).await?
+        if let Some(certificate) = Certificate::of(peer)
+            && let Some(entity) = self.entity_of_certificate(scl, &certificate, peer.address).await?
         {
-            return Ok(path_of(&device));
+            return Ok(Authenticated::new(
+                self.device_of_entity(scl, &entity)?,
+                Proof::Certificate(certificate),
+            ));
         }
         let login = login.ok_or(ProofFailure::Unknown)?;
         let user = || login.user().to_owned();
@@ -190,18 +325,28 @@ impl Logins {
             },
         }
         let proves = |password: &str| login.proves(head.method.as_str(), password);
-        let why = match accounts.logins.users.get(login.user()) {
-            Some((password, entity)) if proves(password) => return self.device_of_entity(scl, entity),
+        let proved = |device: &RegisteredDevice| {
+            let mut passwords = Authenticated::by_password(login.user(), device);
+            passwords.find(|(password, _)| proves(password)).map(|(_, authenticated)| authenticated)
+        };
+        let why = match self.accounts().logins.users.get(login.user()) {
+            Some((password, entity)) if proves(password) => {
+                let proof = Proof::Listed { user: user(), password: password.clone() };
+                return Ok(Authenticated::new(self.device_of_entity(scl, entity)?, proof));
+            }
             Some(_) => "wrong password",
             None => match self.find_device(login.user(), peer.address).await? {
-                Some(device) if proves(&device.password) => return Ok(path_of(&device)),
-                Some(cached) => match self.ask_for_device(login.user(), peer.address).await? {
-                    // It has got a new one.
-                    Some(device) if device != cached && proves(&device.password) => {
-                        return Ok(path_of(&device));
+                Some(cached) => {
+                    if let Some(authenticated) = proved(&cached) {
+                        return Ok(authenticated);
                     }
-                    _ => "wrong password",
-                },
+                    // It may have got a new one.
+                    let current = self.ask_for_device(login.user(), peer.address).await?;
+                    if let Some(authenticated) = current.and_then(|current| proved(&current)) {
+                        return Ok(authenticated);
+                    }
+                    "wrong password"
+                }
                 None => "unknown user",
             },
         };
@@ -210,12 +355,32 @@ impl Logins {
         Err(ProofFailure::Refused(user(), why))
     }
 
+    /// Returns the entity that a certificate proves. A connection can outlast its certificate, so the expiry is checked here.
+    async fn entity_of_certificate(
+        &self,
+        scl: &Scl,
+        Certificate { fingerprint, name, expires_ms }: &Certificate,
+        source: SocketAddr,
+    ) -> Result<Option<String>, Box<Response>> {
+        if *expires_ms < clock::now_ms() {
+            return Ok(None);
+        }
+        let accounts = self.accounts();
+        let listed = accounts.logins.fingerprints.get(fingerprint).cloned();
+        let listed = listed.or_else(|| accounts.logins.entity_of_name(name));
+        if listed.is_some() || name.is_empty() {
+            return Ok(listed);
+        }
+        let registered = self.find_device(&certificate_alias(name), source).await?;
+        Ok(registered.map(|device| scl.address(&path_of(&device))))
+    }
+
     /// Returns the device that the cluster knows by this name, or the response if it does not answer.
     async fn find_device(
         &self,
         name: &str,
         source: SocketAddr,
-    ) -> Result<Option<RegisteredDevice>, Box<Response>> {
+    ) -> Result<Option<Arc<RegisteredDevice>>, Box<Response>> {
         self.registry.find(name, source).await.map_err(not_answered)
     }
 
@@ -224,7 +389,7 @@ impl Logins {
         &self,
         name: &str,
         source: SocketAddr,
-    ) -> Result<Option<RegisteredDevice>, Box<Response>> {
+    ) -> Result<Option<Arc<RegisteredDevice>>, Box<Response>> {
         self.registry.ask(name, source).await.map_err(not_answered)
     }
 
@@ -238,27 +403,35 @@ impl Logins {
         })
     }
 
-    /// Returns the password of a device that logs in by OMA DM, and its scl. An unknown one gets a password that nobody knows,
-    /// so that it learns nothing.
-    pub(super) async fn account(
+    /// Returns the passwords of a device that logs in by OMA DM, each with what it proves; none if the device is unknown.
+    pub(super) async fn passwords(
         &self,
         scl: &Scl,
         user: &str,
         source: SocketAddr,
-    ) -> Result<(String, Path), Box<Response>> {
-        let account = self.accounts().logins.users.get(user).and_then(|(password, entity)| {
-            Some((password.clone(), scl.local_path(&scl.entity(entity).0).filter(is_device)?))
+    ) -> Result<Vec<(String, Authenticated)>, Box<Response>> {
+        let listed = self.accounts().logins.users.get(user).and_then(|(password, entity)| {
+            let device = scl.local_path(&scl.entity(entity).0).filter(is_device)?;
+            let proof = Proof::Listed { user: user.to_owned(), password: password.clone() };
+            Some((password.clone(), Authenticated::new(device, proof)))
         });
-        if let Some(account) = account {
-            return Ok(account);
-        }
-        if let Some(device) = self.ask_for_device(user, source).await? {
-            return Ok((device.password.clone(), path_of(&device)));
-        }
+        let why = match listed {
+            Some((_, Authenticated { device, .. })) if self.is_removed(&device).await? => REMOVED,
+            Some(listed) => return Ok(vec![listed]),
+            None => match self.ask_for_device(user, source).await? {
+                Some(device) => {
+                    let passwords = Authenticated::by_password(user, &device);
+                    return Ok(passwords
+                        .map(|(text, authenticated)| (text.clone(), authenticated))
+                        .collect());
+                }
+                None => "unknown user",
+            },
+        };
         self.metrics.devices.refused.inc();
-        warn!(user, "an unknown device wants to log in by OMA DM");
-        self.metrics.strangers.add(&dm_device(user), user, source, "unknown user");
-        Ok((format!("{:032x}", rand::random::<u128>()), Path::default()))
+        warn!(user, why, "an unknown device wants to log in by OMA DM");
+        self.metrics.strangers.add(&dm_device(user), user, source, why);
+        Ok(Vec::new())
     }
 
     pub(super) fn nonces(&self) -> &Nonces {
@@ -298,7 +471,8 @@ impl Logins {
             warn!(scl, %error, "the password of a device was not found out");
             None
         })?;
-        (device.scl == name).then(|| (name.to_owned(), device.password))
+        let in_use = device.passwords.first().filter(|_| device.scl == name)?;
+        Some((name.to_owned(), in_use.text.clone()))
     }
 }
 
@@ -323,9 +497,9 @@ impl From<Box<Response>> for ProofFailure {
 }
 
 /// Returns the scl of a device that needs no password.
-fn open_device(user: &str) -> Option<Path> {
+fn open_device(user: &str) -> Option<Authenticated> {
     let is_id = !user.is_empty() && !user.contains('/');
-    is_id.then(|| Path::scl_base().child("scls").child(user))
+    is_id.then(|| Authenticated::new(Path::scl_base().child("scls").child(user), Proof::Open))
 }
 
 fn not_answered(error: RequestError) -> Box<Response> {

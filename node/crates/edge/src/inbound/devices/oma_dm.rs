@@ -8,7 +8,11 @@
 //! sends the messages of many devices over one.
 
 use super::{
-    Devices, additions, changes, commands, login::dm_device, now, plain, trace::Trace, writer::Statement,
+    Devices, additions, changes, commands,
+    login::{Authenticated, dm_device},
+    now, plain,
+    trace::Trace,
+    writer::Statement,
 };
 use crate::config;
 use banyan_binding::{http::Response, identity::Peer};
@@ -18,10 +22,12 @@ use banyan_management::{
 };
 use banyan_model::{Path, Scl, query::DeviceState};
 use http::{HeaderMap, HeaderValue, StatusCode, Uri, header, request::Parts};
+use lru::LruCache;
 use parking_lot::Mutex;
 use std::{
     collections::HashMap,
     net::SocketAddr,
+    num::NonZeroUsize,
     time::{Duration, Instant},
 };
 use tracing::{info, warn};
@@ -33,6 +39,8 @@ pub(super) const SERVER_ID: &str = "banyan";
 const HMAC: &str = "x-syncml-hmac";
 /// Limit of open sessions.
 const SESSIONS_MAX: usize = 10_000;
+/// Limit of remembered nonces. A device whose nonce was evicted demands another login, which costs one message.
+const NONCES_MAX: NonZeroUsize = NonZeroUsize::new(100_000).expect("more than 0");
 /// Limit of messages in a row without a login. A device needs no more than two to learn the nonce; some try for ever.
 const LOGINS_MAX: u32 = 4;
 /// Silence after which a session may be forgotten.
@@ -42,19 +50,33 @@ const SILENCE: Duration = Duration::from_secs(300);
 const NUMBER: &str = "session";
 
 /// The open sessions.
-#[derive(Default)]
 pub(crate) struct DmSessions {
     open: Mutex<OpenSessions>,
     /// The nonces that devices expect next.
-    nonces: Mutex<HashMap<String, String>>,
+    nonces: Mutex<LruCache<String, String>>,
     /// True if no proxy is in front.
     is_direct: bool,
 }
 
 impl From<&config::Devices> for DmSessions {
     fn from(settings: &config::Devices) -> DmSessions {
-        DmSessions { is_direct: settings.direct, ..DmSessions::default() }
+        let nonces = Mutex::new(LruCache::sparse(NONCES_MAX));
+        DmSessions { open: Mutex::default(), nonces, is_direct: settings.direct }
     }
+}
+
+impl DmSessions {
+    /// Returns true if this is the address of a session whose device has logged in.
+    pub(super) fn has(&self, uri: &Uri) -> bool {
+        let Some(Some(number)) = number_in(uri) else { return false };
+        self.open.lock().by_number.get(&number).is_some_and(|open| open.authenticated.is_some())
+    }
+}
+
+/// Returns the number of the session in an address; `Some(None)` if it is malformed.
+fn number_in(uri: &Uri) -> Option<Option<u64>> {
+    let mut pairs = uri.query()?.split('&').filter_map(|pair| pair.split_once('='));
+    pairs.find(|(name, _)| *name == NUMBER).map(|(_, number)| u64::from_str_radix(number, 16).ok())
 }
 
 #[derive(Default)]
@@ -67,10 +89,8 @@ struct OpenSessions {
 impl OpenSessions {
     /// Takes the session that a request belongs to. `connection`: if only one device has it.
     fn take(&mut self, uri: &Uri, connection: Option<SocketAddr>) -> Option<OpenSession> {
-        let mut pairs = uri.query().unwrap_or_default().split('&').filter_map(|pair| pair.split_once('='));
-        let number = pairs.find(|(name, _)| *name == NUMBER);
-        let number = match number {
-            Some((_, number)) => u64::from_str_radix(number, 16).ok()?,
+        let number = match number_in(uri) {
+            Some(number) => number?,
             None => *self.connections.get(&connection?)?,
         };
         self.remove(number)
@@ -117,6 +137,10 @@ struct OpenSession {
     /// The device's id.
     user: String,
     device: Path,
+    /// The passwords that it may log in with; none if it is unknown.
+    passwords: Vec<(String, Authenticated)>,
+    /// The credential that it has logged in with.
+    authenticated: Option<Authenticated>,
     /// True if operators know that its login was refused.
     is_refused: bool,
     /// True if it took the place of a session that the device did not find again.
@@ -148,16 +172,27 @@ impl Devices {
         let connection = Some(peer.address).filter(|_| self.dm.is_direct);
         let open_session = self.dm.open.lock().take(&head.uri, connection);
         let open_session = open_session.filter(|open| open.session.expects(&request));
-        let (mut open, report) = match open_session {
+        let (mut open, proved, report) = match open_session {
             Some(mut open) => {
                 open.connection = peer.address;
+                let candidates = if open.authenticated.is_some() { &[][..] } else { &open.passwords };
+                let proved = self.proved_password(&user, candidates, &request);
+                if let Some((password, _)) = &proved {
+                    open.session.set_password(&user, password);
+                }
                 let report = open.session.receive(request, self.logins.nonces(), now());
-                (open, report)
+                (open, proved, report)
             }
             None => {
-                let (password, device) = match self.logins.account(scl, &user, peer.address).await {
-                    Ok(account) => account,
+                let passwords = match self.logins.passwords(scl, &user, peer.address).await {
+                    Ok(passwords) => passwords,
                     Err(response) => return *response,
+                };
+                let proved = self.proved_password(&user, &passwords, &request);
+                let (password, device) = match proved.as_ref().or(passwords.first()) {
+                    Some((password, authenticated)) => (password.clone(), authenticated.device.clone()),
+                    // An unknown device gets a password that nobody knows, so that it learns nothing.
+                    None => (format!("{:032x}", rand::random::<u128>()), Path::default()),
                 };
                 let account = dm::Account {
                     device_secret: dm::secret(&user, &password),
@@ -182,6 +217,8 @@ impl Devices {
                     session,
                     user,
                     device,
+                    passwords,
+                    authenticated: None,
                     is_refused: false,
                     is_repeated,
                     work: None,
@@ -189,7 +226,7 @@ impl Devices {
                     trace: Trace::default(),
                     last_used,
                 };
-                (open, report)
+                (open, proved, report)
             }
         };
         open.early_reports.push(report);
@@ -202,6 +239,9 @@ impl Devices {
             }
             let reply = open.session.reply(Vec::new());
             return self.send_reply(open, reply);
+        }
+        if let Err(response) = self.check_credential(scl, &mut open, proved.map(|(_, proved)| proved)).await {
+            return *response;
         }
         if open.is_repeated {
             // It would get the same questions for ever.
@@ -232,6 +272,48 @@ impl Devices {
                 plain(StatusCode::SERVICE_UNAVAILABLE, "try again later")
             }
         }
+    }
+
+    /// Returns the password that a message proves.
+    fn proved_password(
+        &self,
+        user: &str,
+        passwords: &[(String, Authenticated)],
+        request: &Request,
+    ) -> Option<(String, Authenticated)> {
+        let is_proved =
+            |password: &str| request.proves(&dm::secret(user, password), self.logins.nonces(), now());
+        passwords.iter().find(|(password, _)| is_proved(password)).cloned()
+    }
+
+    /// Checks that the credential of a device that has logged in is still valid, and counts its message. `proved`: the
+    /// credential of this message, if the device logs in with it.
+    ///
+    /// # Errors
+    /// The response that ends the session.
+    async fn check_credential(
+        &self,
+        scl: &Scl,
+        open: &mut OpenSession,
+        proved: Option<Authenticated>,
+    ) -> Result<(), Box<Response>> {
+        let revoked = || Box::new(plain(StatusCode::FORBIDDEN, "this credential is no longer valid"));
+        let is_login = proved.is_some();
+        let authenticated = proved.or(open.authenticated.take()).ok_or_else(revoked)?;
+        if is_login {
+            self.count_device(scl, &open.device)?;
+        } else {
+            self.wait_for_turn(scl, &open.device).await;
+        }
+        let is_valid =
+            self.logins.is_still_valid(scl, &open.device, &authenticated.proof, open.connection).await?
+                && (!is_login || self.logins.admit(&authenticated, open.connection).await?);
+        if !is_valid {
+            self.record_revoked_session(&open.device);
+            return Err(revoked());
+        }
+        open.authenticated = Some(authenticated);
+        Ok(())
     }
 
     /// Tells operators that a device cannot log in. An unknown one has been told of already.
@@ -309,12 +391,7 @@ impl Devices {
     fn send_reply(&self, mut open: OpenSession, reply: dm::Reply) -> Response {
         if open.session.is_logged_in() {
             let next_nonce = open.session.next_nonce().to_owned();
-            let mut nonces = self.dm.nonces.lock();
-            if nonces.len() >= 10 * SESSIONS_MAX {
-                // A device whose nonce is not known demands another login, which costs one message.
-                nonces.clear();
-            }
-            nonces.insert(open.user.clone(), next_nonce);
+            self.dm.nonces.lock().put(open.user.clone(), next_nonce);
         }
         if !reply.is_last {
             open.last_used = Instant::now();

@@ -3,22 +3,24 @@
 //! Its connection says nothing: a proxy sends the requests of many devices over a few connections. Only where an operator has said
 //! that there is no proxy does it count (decision 61).
 
-use super::trace::Trace;
+use super::{login::Proof, trace::Trace};
 use banyan_management::cwmp::{DeviceId, NAMES_MAX, Session};
 use banyan_model::{Path, query::DeviceState};
 use http::{HeaderMap, header};
+use lru::LruCache;
 use parking_lot::Mutex;
 use std::{
     collections::HashMap,
     net::SocketAddr,
+    num::NonZeroUsize,
     time::{Duration, Instant},
 };
 use tokio::sync::Semaphore;
 
 /// Limit of open sessions.
 const SESSIONS_MAX: usize = 10_000;
-/// Limit of devices that are remembered between their sessions. Beyond it all are forgotten, and described again.
-const MEMORIES_MAX: usize = 200_000;
+/// Limit of devices that are remembered between their sessions. A further one evicts the least recently seen.
+const MEMORIES_MAX: NonZeroUsize = NonZeroUsize::new(200_000).expect("more than 0");
 /// Silence after which a session may be forgotten.
 const SILENCE: Duration = Duration::from_secs(30);
 /// Time after which a device is asked again what it is.
@@ -36,13 +38,23 @@ pub(crate) struct Sessions {
     pub(super) long_messages: Semaphore,
 }
 
-#[derive(Default)]
 struct State {
     sessions: HashMap<u64, OpenSession>,
     /// Number of the newest session of each device, and of each connection.
     devices: HashMap<Path, u64>,
     connections: HashMap<SocketAddr, u64>,
-    memories: HashMap<Path, Memory>,
+    memories: LruCache<Path, Memory>,
+}
+
+impl Default for State {
+    fn default() -> State {
+        State {
+            sessions: HashMap::new(),
+            devices: HashMap::new(),
+            connections: HashMap::new(),
+            memories: LruCache::sparse(MEMORIES_MAX),
+        }
+    }
 }
 
 /// Facts about a device that save questions in its next session.
@@ -63,6 +75,7 @@ pub(super) struct OpenSession {
     number: u64,
     /// Its scl, or its attachedDevice.
     pub(super) device: Path,
+    pub(super) proof: Proof,
     connection: SocketAddr,
     pub(super) session: Session,
     /// The tree's part of the session.
@@ -76,6 +89,7 @@ pub(super) struct OpenSession {
 /// A session that begins.
 pub(super) struct NewSession {
     pub(super) device: Path,
+    pub(super) proof: Proof,
     pub(super) session: Session,
     pub(super) state: DeviceState,
     pub(super) describes: bool,
@@ -98,11 +112,12 @@ impl Sessions {
             return None;
         }
         let number = rand::random();
-        let NewSession { device, session, state: device_state, describes, trace } = new;
+        let NewSession { device, proof, session, state: device_state, describes, trace } = new;
         let last_used = Instant::now();
         state.add(OpenSession {
             number,
             device,
+            proof,
             connection,
             session,
             state: device_state,
@@ -210,16 +225,13 @@ impl Memory {
 
 impl State {
     fn memory(&mut self, device: &Path) -> &mut Memory {
-        if self.memories.len() >= MEMORIES_MAX && !self.memories.contains_key(device) {
-            self.memories.clear();
-        }
         let new = || Memory {
             described_at: None,
             software: String::new(),
             is_notifying: false,
             names_max: NAMES_MAX,
         };
-        self.memories.entry(device.clone()).or_insert_with(new)
+        self.memories.get_or_insert_mut(device.clone(), new)
     }
 
     fn add(&mut self, session: OpenSession) {
@@ -272,7 +284,7 @@ mod tests {
         let session = Session::begin(&envelope, &inform, plan, 0).0;
         let state = DeviceState::default();
         let trace = Trace::default();
-        NewSession { device: device(), session, state, describes: false, trace }
+        NewSession { device: device(), proof: Proof::Open, session, state, describes: false, trace }
     }
 
     fn headers(cookies: &[&str]) -> HeaderMap {
@@ -353,5 +365,13 @@ mod tests {
         sessions.begin(new, address).expect("room");
         let (is_broken, memory) = sessions.supersede(&device());
         assert_eq!((is_broken, memory.expect("known").names_max), (true, 16));
+    }
+
+    #[test]
+    fn a_full_cache_evicts_only_the_oldest_device() {
+        let sessions = Sessions::new(false);
+        let device = |number: usize| Path::scl_base().child("scls").child(number.to_string());
+        (0..=MEMORIES_MAX.get()).for_each(|number| sessions.record_notifying(&device(number)));
+        assert_eq!([0, 1].map(|number| sessions.supersede(&device(number)).1.is_some()), [false, true]);
     }
 }

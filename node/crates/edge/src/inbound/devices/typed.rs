@@ -6,7 +6,7 @@
 use super::stored::{KEPT, Tree, check_status};
 use banyan_management::{cwmp::TableReport, mapping::Object};
 use banyan_model::{
-    Body, Method, Path, Representation, ResourceType, StatusCode, Value,
+    Body, Entity, Method, Path, Representation, RequestPrimitive, ResourceType, StatusCode, Value,
     query::DEVICE_INFO,
     tables::{Category, Mode, Shape},
     value::Struct,
@@ -73,8 +73,6 @@ impl Tree<'_> {
 struct DeviceResources<'a> {
     tree: &'a Tree<'a>,
     collection: Path,
-    /// The accessRightID of its registration.
-    right: Option<Value>,
     /// Names of its management objects and commands.
     names: HashSet<String>,
 }
@@ -82,17 +80,12 @@ struct DeviceResources<'a> {
 impl<'a> DeviceResources<'a> {
     async fn read(tree: &'a Tree<'a>, device: &Path) -> Result<Self, String> {
         let collection = device.child("mgmtObjs");
-        let (device_answer, list_answer) = tokio::try_join!(
-            tree.ask(Method::Retrieve, device, Body::None),
-            tree.ask(Method::Retrieve, &collection, Body::None)
-        )?;
-        let (Body::Representation(scl), Body::Representation(list)) =
-            (&device_answer.body, &list_answer.body)
+        let Body::Representation(list) = tree.ask(Method::Retrieve, &collection, Body::None).await?.body
         else {
             return Err(format!("there is no {device}"));
         };
-        let names = references(list).map(str::to_owned).collect();
-        Ok(Self { tree, collection, right: scl.get("accessRightID").cloned(), names })
+        let names = references(&list).map(str::to_owned).collect();
+        Ok(Self { tree, collection, names })
     }
 
     async fn write(&self, object: &Object) -> Result<(), String> {
@@ -185,9 +178,14 @@ impl<'a> DeviceResources<'a> {
                         representation.set(name, value.clone());
                     }
                 }
-                check_status(
-                    &self.tree.ask(Method::Update, &resource, Body::Representation(representation)).await?,
-                )?;
+                let entity = Entity(self.tree.scl.base.clone());
+                let mut update = RequestPrimitive::new(Method::Update, resource, entity);
+                if representation.get("accessRightID").is_some() {
+                    // The update must not restore an accessRightID that a reassignment of the device has just removed.
+                    update.conditions.if_match.extend(answer.etag.clone());
+                }
+                update.body = Body::Representation(representation);
+                check_status(&self.tree.send(update).await?)?;
                 Ok(false)
             }
             (StatusCode::NotFound, _) => self.create(parent, name, representation, original).await,
@@ -195,7 +193,7 @@ impl<'a> DeviceResources<'a> {
         }
     }
 
-    /// Creates a resource. Returns false if there is one of this name.
+    /// Creates a resource, without an accessRightID so that it follows that of its device. Returns false if there is one of this name.
     async fn create(
         &self,
         parent: &Path,
@@ -209,9 +207,6 @@ impl<'a> DeviceResources<'a> {
             if representation.resource_type.attribute(name).is_some() {
                 representation.set(name, Value::Text(original.to_owned()));
             }
-        }
-        if let Some(right) = &self.right {
-            representation.set("accessRightID", right.clone());
         }
         let answer = self.tree.ask(Method::Create, parent, Body::Representation(representation)).await?;
         match answer.status {
