@@ -53,6 +53,7 @@ use crate::{
     security::Keys,
     subtree::{ShardError, ShardHandle, Shards, Write},
 };
+use banyan_binding::FairPool;
 use banyan_client::Client;
 use banyan_metrics::counters;
 use banyan_model::{
@@ -97,9 +98,9 @@ struct Inner {
     /// Limits the members that all fan-outs together address at once.
     fan_out_permits: Semaphore,
     /// Limits waiting long polls.
-    polls: Arc<Semaphore>,
+    polls: FairPool,
     /// Limits observers.
-    observers: Arc<Semaphore>,
+    observers: FairPool,
     /// Updates that wait for managed devices.
     parameter_changes: WaitingChanges,
     known_rights: KnownRights,
@@ -174,8 +175,8 @@ impl Desk {
         let waking = Arc::new(Semaphore::new(config.requests_max.min(Semaphore::MAX_PERMITS)));
         let fan_outs = FanOutRegistry::new(config.fan_outs_max);
         let fan_out_permits = Semaphore::new(config.fan_out_node_concurrency);
-        let polls = Arc::new(Semaphore::new(config.polls_max.min(Semaphore::MAX_PERMITS)));
-        let observers = Arc::new(Semaphore::new(config.observers_max.min(Semaphore::MAX_PERMITS)));
+        let polls = FairPool::new(config.polls_max);
+        let observers = FairPool::new(config.observers_max);
         let outside = rights::WayOut::default();
         let targets = saf::Targets::default();
         let inner = Inner {

@@ -2,6 +2,7 @@
 
 use super::{Desk, ResponsibleShard};
 use crate::subtree::{Arrived, FirstInstance, Observer, ShardError, ShardHandle};
+use banyan_binding::{FairPermit, FairPool, tenant};
 use banyan_model::{
     Entity, Path, Timestamp,
     path::Slot,
@@ -9,9 +10,8 @@ use banyan_model::{
 };
 use banyan_proto::v1;
 use futures_util::{Stream, future::Either, stream};
-use tokio::sync::OwnedSemaphorePermit;
 
-/// This node has as many observers as it may have.
+/// This node has as many observers as it may have, in total or for this tenant.
 #[derive(Debug, thiserror::Error)]
 #[error("too many observers at this node")]
 pub struct TooManyObservers;
@@ -26,7 +26,8 @@ impl Desk {
         &self,
         request: v1::ObserveRequest,
     ) -> Result<impl Stream<Item = v1::Arrivals> + Send + use<>, TooManyObservers> {
-        let Ok(permit) = self.inner.observers.clone().try_acquire_owned() else {
+        let Some(permit) = self.take_share(&self.inner.observers, &Entity(request.requesting_entity.clone()))
+        else {
             self.inner.refused.observers.inc();
             return Err(TooManyObservers);
         };
@@ -50,6 +51,10 @@ impl Desk {
         let first = since_ms.map(|since| FirstInstance::Since(Timestamp(since))).or(newest);
         let watched = (!scope.holds_subtrees()).then(|| scope.clone());
         match shard.observe(scope, Entity(requesting_entity), first, with_retained).await {
+            // A split between the check above and the registration has not released this watch.
+            Ok(_) if watched.is_none() && !shard.reaches(Slot(last_slot)) => {
+                Ok(Either::Left(stream::iter([last(responsible.redirection(None))])))
+            }
             Ok(observer) => {
                 if let Some(watched) = watched {
                     let desk = self.clone();
@@ -67,6 +72,17 @@ impl Desk {
             }
             Err(error) => Ok(Either::Left(stream::iter([last(responsible.not_leading(&error))]))),
         }
+    }
+
+    /// Takes one unit of a pool for the tenant of an entity. The edges limit each tenant too, but a tenant can use many edges.
+    pub(super) fn take_share(&self, pool: &FairPool, entity: &Entity) -> Option<FairPermit> {
+        let owner = self
+            .inner
+            .views
+            .borrow()
+            .as_ref()
+            .map_or(entity.0.as_str(), |view| tenant(&view.map.scl, entity));
+        pool.take(owner, 1)
     }
 
     /// Returns this node's replica of the shard with the observed containers.
@@ -90,7 +106,7 @@ impl Desk {
     }
 }
 
-type OpenObserver = (Observer, OwnedSemaphorePermit, ResponsibleShard);
+type OpenObserver = (Observer, FairPermit, ResponsibleShard);
 
 /// Waits for the next message. Without an observer the last one was sent.
 async fn next(open: Option<OpenObserver>) -> Option<(v1::Arrivals, Option<OpenObserver>)> {

@@ -37,7 +37,7 @@ impl Desk {
             Ok(replica) => replica,
             Err(elsewhere) => return answer(elsewhere),
         };
-        let Ok(permit) = self.inner.polls.clone().try_acquire_owned() else {
+        let Some(permit) = self.take_share(&self.inner.polls, &request.requesting_entity) else {
             self.inner.refused.polls.inc();
             return answer(no_room("too many polls at this node"));
         };

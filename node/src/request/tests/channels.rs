@@ -121,7 +121,7 @@ async fn the_end_of_a_leadership_sends_whoever_waits_elsewhere() {
     let node = node_with_a_channel(|_, _| {}).await;
     let shard = node.shard_of(CHANNEL);
     let poll = node.poll(PATIENCE);
-    until("the poll waits", || node.desk.inner.polls.available_permits() < 16_384).await;
+    until("the poll waits", || node.desk.inner.polls.in_use() > 0).await;
     node.shards.stop().await;
     let answer = came(poll).await;
     assert!(matches!(answer, What::NotLeader(_)), "{answer:?}");
@@ -132,7 +132,7 @@ async fn the_end_of_a_leadership_sends_whoever_waits_elsewhere() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn polls_have_bounds_of_their_own() {
     let node = node_with_a_channel(|_, desk| {
-        (desk.polls_per_channel_max, desk.polls_max, desk.requests_max) = (2, 3, 8);
+        (desk.polls_per_channel_max, desk.polls_max, desk.requests_max) = (2, 4, 8);
     })
     .await;
     // Any of the three may be the refused one.

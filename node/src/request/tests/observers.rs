@@ -141,6 +141,29 @@ async fn an_observer_of_a_container_begins_with_the_last_instances_and_is_told_o
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_tenant_cannot_use_up_the_watches_of_a_node() {
+    let node = Node::leading(1, |_, desk| desk.observers_max = 4).await;
+    node.create_container("a").await;
+    let mut open = Vec::new();
+    for (entity, is_accepted) in [
+        ("/m2m/scls/gw", true),
+        ("/m2m/scls/gw/applications/1", true),
+        ("/m2m/scls/gw/applications/2", true),
+        ("/m2m/scls/gw/applications/3", false),
+        ("/m2m/applications/other", true),
+    ] {
+        let request = v1::ObserveRequest {
+            scope: Some((&path_of("/containers/a")).into()),
+            requesting_entity: entity.to_owned(),
+            ..Default::default()
+        };
+        let watch = node.desk.observe(request).await;
+        assert_eq!(watch.is_ok(), is_accepted, "{entity}");
+        open.push(watch);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_observer_gets_only_what_it_may_read_and_ends_with_the_leadership() {
     let node = Node::leading(1, |_, desk| desk.observers_max = 1).await;
     node.create_container("a").await;

@@ -199,6 +199,15 @@ async fn one_tenant_cannot_use_up_the_streams_or_the_polls() {
 }
 
 #[tokio::test]
+async fn a_stream_that_the_node_has_no_capacity_for_is_rejected() {
+    let (node, edge) = edge(|_| {}).await;
+    node.reject_watches();
+    let response = timeout(PATIENCE, hold(&edge, STREAM, "From: a")).await;
+    let response = response.expect("a prompt error").expect("no panic");
+    assert!(status_of(&response) == 503 && response.contains("retry-after: "), "{response}");
+}
+
+#[tokio::test]
 async fn a_page_of_another_site_reaches_nothing() {
     let (node, edge) = edge(|config| {
         config.onem2m.enabled = true;

@@ -50,6 +50,8 @@ pub(crate) struct Node {
     /// Digests of revoked tokens, in order.
     revoked: watch::Sender<Vec<Vec<u8>>>,
     keys_fail: Arc<AtomicBool>,
+    /// True if the node has reached its limit of watches.
+    is_full_of_watches: Arc<AtomicBool>,
     /// True until an edge has been told that revocations are missing.
     has_forgotten: Arc<AtomicBool>,
     /// True once an edge has asked for closures.
@@ -147,6 +149,7 @@ impl Node {
             tokens: Arc::default(),
             revoked: watch::Sender::new(Vec::new()),
             keys_fail: Arc::default(),
+            is_full_of_watches: Arc::default(),
             has_forgotten: Arc::default(),
             is_followed: Arc::default(),
             sessions: Arc::default(),
@@ -448,6 +451,11 @@ impl Node {
         ResponsePrimitive { body, ..ResponsePrimitive::status(StatusCode::Ok) }
     }
 
+    /// Rejects all further watches, like a node at `request.observers_max`.
+    pub(crate) fn reject_watches(&self) {
+        self.is_full_of_watches.store(true, Ordering::Relaxed);
+    }
+
     /// Returns the number of observers.
     pub(crate) fn observers(&self) -> usize {
         self.arrivals.receiver_count()
@@ -647,6 +655,9 @@ impl observe_server::Observe for Node {
         &self,
         request: Request<v1::ObserveRequest>,
     ) -> Result<Response<Self::StreamStream>, Status> {
+        if self.is_full_of_watches.load(Ordering::Relaxed) {
+            return Err(Status::resource_exhausted("too many observers at this node"));
+        }
         let v1::ObserveRequest { scope, since_ms, .. } = request.into_inner();
         let members = self.members.lock().expect("no panic").0 as u64;
         if members > 0 {
