@@ -20,6 +20,8 @@ pub(super) struct Decoder {
     header: Vec<u8>,
     /// The frame that is being read.
     frame: Option<Frame>,
+    /// True between the first and the final frame of a fragmented message.
+    is_fragmented: bool,
     is_closed: bool,
 }
 
@@ -58,7 +60,7 @@ impl Decoder {
             let Some(frame) = &mut self.frame else {
                 self.header.push(octets[read]);
                 read += 1;
-                self.frame = begin(&self.header)?;
+                self.frame = begin(&self.header, &mut self.is_fragmented)?;
                 if self.frame.is_some() {
                     self.header.clear();
                 }
@@ -99,7 +101,7 @@ impl Decoder {
 }
 
 /// Begins a frame, if its header is complete.
-fn begin(header: &[u8]) -> Result<Option<Frame>, Fault> {
+fn begin(header: &[u8], is_fragmented: &mut bool) -> Result<Option<Frame>, Fault> {
     let fault = |why| Fault { code: CloseCode::Protocol, why };
     let parsed =
         FrameHeader::parse(&mut Cursor::new(header)).map_err(|_| fault("a frame of an unknown kind"))?;
@@ -110,6 +112,16 @@ fn begin(header: &[u8]) -> Result<Option<Frame>, Fault> {
         return Err(fault("a frame of an extension that was not agreed on"));
     }
     let mask = mask.ok_or_else(|| fault("a client must mask its frames"))?;
+    if let OpCode::Data(data) = opcode {
+        // RFC 6455, 5.4.
+        let was_fragmented = std::mem::replace(is_fragmented, !is_final);
+        if data == Data::Continue && !was_fragmented {
+            return Err(fault("a continuation frame has no message to continue"));
+        }
+        if data != Data::Continue && was_fragmented {
+            return Err(fault("a message starts before the previous one is complete"));
+        }
+    }
     match opcode {
         OpCode::Control(_) if !is_final || missing > CONTROL_MAX => Err(fault("a control frame is too long")),
         OpCode::Data(Data::Text) => {
@@ -170,11 +182,25 @@ mod tests {
             (masked(0x83, b"reserved", [0; 4]), CloseCode::Protocol),
             (masked(0x09, b"half a ping", [0; 4]), CloseCode::Protocol),
             (masked(0x89, &[0; 126], [0; 4]), CloseCode::Protocol),
+            (masked(0x80, b"continues nothing", [0; 4]), CloseCode::Protocol),
+            (
+                [masked(0x82, b"complete", [0; 4]), masked(0x00, b"more", [0; 4])].concat(),
+                CloseCode::Protocol,
+            ),
+            ([masked(0x02, b"half", [0; 4]), masked(0x82, b"another", [0; 4])].concat(), CloseCode::Protocol),
             (masked(0x81, b"text", [0; 4]), CloseCode::Unsupported),
         ] {
             let fault = Decoder::default().decode(&mut octets.clone(), &mut BytesMut::new()).unwrap_err();
             assert_eq!(fault.code, code, "{octets:02x?}");
         }
+    }
+
+    #[test]
+    fn a_control_frame_may_interrupt_a_fragmented_message() {
+        let frames = [(0x02, b"a"), (0x89, b"?"), (0x00, b"b"), (0x80, b"c"), (0x82, b"d")];
+        let mut bytes = frames.map(|(first, payload)| masked(first, payload, [7; 4])).concat();
+        let length = Decoder::default().decode(&mut bytes, &mut BytesMut::new()).unwrap();
+        assert_eq!(&bytes[..length], b"abcd");
     }
 
     #[test]
