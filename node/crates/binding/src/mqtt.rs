@@ -14,6 +14,7 @@ mod connection;
 mod filter;
 mod frame;
 mod identify;
+mod string;
 mod topic;
 pub mod value;
 mod window;

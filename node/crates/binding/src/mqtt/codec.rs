@@ -1,5 +1,6 @@
 //! Packets in both versions, by `rmqtt-codec`, which only this module names.
 
+mod expiry;
 mod five;
 mod three;
 
@@ -7,6 +8,7 @@ use super::{
     Acceptance, Delivery, Message, MessageRefusal, QoS, Receipt, RefusalCause, Subscription,
     connect::{Login, LoginRefusal, Prepared, Version},
     connection::{Limits, SubscriptionAnswer},
+    string,
 };
 use crate::request::identity::Secret;
 use bytes::{Bytes, BytesMut};
@@ -24,6 +26,10 @@ use tokio_util::codec::{Decoder, Encoder};
 
 /// Most topics for which a client may use a number.
 pub(super) const ALIASES_MAX: u16 = 32;
+/// Largest Remaining Length that a packet can have (MQTT 5, 1.5.5).
+const REMAINING_LENGTH_MAX: usize = 268_435_455;
+/// The DUP flag in the first byte of a packet.
+const DUP: u8 = 0b1000;
 
 /// Reason why a connection ends: it cannot be understood any more.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -144,6 +150,7 @@ pub(super) enum Codec {
     Three {
         codec: v3::Codec,
         is_bridge: bool,
+        is_version_3_1: bool,
     },
     Five {
         codec: v5::Codec,
@@ -153,8 +160,12 @@ pub(super) enum Codec {
 }
 
 impl Codec {
-    /// Reads the CONNECT of a new client.
-    pub(super) fn connect(prepared: Prepared, octets: &mut BytesMut) -> Result<(Codec, Login), Fault> {
+    /// Reads the CONNECT of a new client, which is the first `length` bytes of the buffer.
+    pub(super) fn connect(
+        prepared: Prepared,
+        octets: &mut BytesMut,
+        length: usize,
+    ) -> Result<(Codec, Login), Fault> {
         let not_first = || Fault::protocol("the first packet is no CONNECT");
         match prepared.version {
             Version::Three => {
@@ -162,13 +173,15 @@ impl Codec {
                 match codec.decode(octets)? {
                     Some((v3::Packet::Connect(connect), _)) => {
                         let login = three::login(*connect, prepared)?;
-                        Ok((Codec::Three { codec, is_bridge: prepared.is_bridge }, login))
+                        let Prepared { is_bridge, is_version_3_1, .. } = prepared;
+                        Ok((Codec::Three { codec, is_bridge, is_version_3_1 }, login))
                     }
                     _ => Err(not_first()),
                 }
             }
             Version::Five => {
                 let mut codec = v5::Codec::new(0, 0);
+                expiry::replace_zero(&mut octets[..length]);
                 match codec.decode(octets)? {
                     Some((v5::Packet::Connect(connect), _)) => {
                         let packet_bytes_max = connect.max_packet_size.map(NonZeroU32::get);
@@ -183,19 +196,31 @@ impl Codec {
         }
     }
 
-    /// Reads the whole packet at the beginning of a buffer.
-    pub(super) fn read(&mut self, octets: &mut BytesMut) -> Result<Packet, Fault> {
+    /// Reads the complete packet that is the first `length` bytes of the buffer.
+    pub(super) fn read(&mut self, octets: &mut BytesMut, length: usize) -> Result<Packet, Fault> {
         let broken = || Fault::malformed("a packet");
         match self {
-            Codec::Three { codec, is_bridge } => {
+            Codec::Three { codec, is_bridge, is_version_3_1 } => {
+                // MQTT 3.1 sets DUP on a retransmitted PUBREL, SUBSCRIBE or UNSUBSCRIBE; the decoder rejects that.
+                if *is_version_3_1 && matches!(octets[0], 0x6a | 0x8a | 0xaa) {
+                    octets[0] &= !DUP;
+                }
                 three::read(codec.decode(octets)?.ok_or_else(broken)?.0, *is_bridge)
             }
-            Codec::Five { codec, .. } => five::read(codec.decode(octets)?.ok_or_else(broken)?.0),
+            Codec::Five { codec, .. } => {
+                expiry::replace_zero(&mut octets[..length]);
+                five::read(codec.decode(octets)?.ok_or_else(broken)?.0)
+            }
         }
     }
 
-    /// Writes a packet. Returns false if it is longer than the client allows; then nothing is written.
+    /// Writes a packet. Returns false, and writes nothing, if the packet exceeds a limit of the client or of the protocol.
     pub(super) fn write(&mut self, answer: &Answer<'_>, output: &mut BytesMut) -> bool {
+        if let Answer::Deliver(delivery, id) = answer
+            && !is_encodable(delivery, *id)
+        {
+            return false;
+        }
         let before = output.len();
         let (written, packet_bytes_max) = match self {
             Codec::Three { codec, .. } => match three::write(answer) {
@@ -206,13 +231,20 @@ impl Codec {
                 (codec.encode(five::write(answer, *packet_bytes_max), output), *packet_bytes_max)
             }
         };
-        written.expect("a packet has its id, and a topic that is short enough");
-        let fits = output.len() - before <= packet_bytes_max;
+        let fits = written.is_ok() && output.len() - before <= packet_bytes_max;
         if !fits {
             output.truncate(before);
         }
         fits
     }
+}
+
+/// Returns true if a PUBLISH can carry the topic and the payload. The encoder does not check the characters of the topic,
+/// and for version 3 it panics if the packet is too long.
+fn is_encodable(delivery: &Delivery<'_>, id: Option<NonZeroU16>) -> bool {
+    let id_length = if id.is_some() { 2 } else { 0 };
+    let length = 2 + delivery.topic.len() + id_length + delivery.payload.len();
+    length <= REMAINING_LENGTH_MAX && string::is_valid(delivery.topic)
 }
 
 fn password(octets: Bytes) -> Result<Secret, Fault> {

@@ -73,6 +73,7 @@ pub(super) struct Prepared {
     pub(super) version: Version,
     pub(super) is_clean: bool,
     pub(super) is_bridge: bool,
+    pub(super) is_version_3_1: bool,
 }
 
 /// Reads the version of a whole CONNECT, and makes legal ones decodable: the decoder knows no bridges, and no client of
@@ -97,5 +98,5 @@ pub(super) fn prepare(packet: &mut [u8]) -> Result<Prepared, Fault> {
     };
     let is_clean = *flags & IS_CLEAN != 0;
     *flags |= IS_CLEAN;
-    Ok(Prepared { version, is_clean, is_bridge })
+    Ok(Prepared { version, is_clean, is_bridge, is_version_3_1: *level == 3 })
 }

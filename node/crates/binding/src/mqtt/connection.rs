@@ -207,7 +207,7 @@ impl Connection {
             self.incomplete_since = None;
             let Some(codec) = &mut self.codec else { return self.first_packet(&frame).map(Some) };
             let packet = match frame {
-                Frame::Whole(_) => codec.read(&mut self.input)?,
+                Frame::Whole(length) => codec.read(&mut self.input, length)?,
                 Frame::Skipped { topic, receipt } => return Ok(Some(Event::TooLarge { topic, receipt })),
             };
             match packet {
@@ -238,7 +238,7 @@ impl Connection {
             return Err(Fault::protocol("the first packet is no CONNECT"));
         };
         let prepared = connect::prepare(&mut self.input[..length])?;
-        let (codec, login) = Codec::connect(prepared, &mut self.input)?;
+        let (codec, login) = Codec::connect(prepared, &mut self.input, length)?;
         self.codec = Some(codec);
         self.silence_max = login.keep_alive.map(|keep_alive| keep_alive * 3 / 2);
         self.in_flight_max = login.in_flight_max;
@@ -315,12 +315,15 @@ impl Connection {
         qos == QoS::AtMostOnce || !self.window.is_full()
     }
 
-    /// Sends a message to the client. Returns false if it is longer than the client allows: then it gets nothing.
+    /// Sends a message to the client. A media type that is not a valid MQTT string is omitted.
+    ///
+    /// Returns false, and sends nothing, if the packet is longer than the client or the protocol allows, or if the topic is
+    /// not a valid MQTT string.
     pub fn deliver(&mut self, delivery: &Delivery<'_>) -> bool {
         let id = (delivery.qos > QoS::AtMostOnce).then(|| self.window.add(delivery.topic));
         let is_sent = self.write_if_short(&Answer::Deliver(delivery, id));
-        if let Some(id) = id.filter(|_| !is_sent) {
-            self.window.remove(id);
+        if id.is_some() && !is_sent {
+            self.window.discard_newest();
         }
         is_sent
     }

@@ -4,7 +4,7 @@
 //! leads there, it is the topic of the rule, which devices know.
 
 use super::{
-    MessageRefusal, Place, RefusalCause, TopicRules,
+    MessageRefusal, Place, RefusalCause, TopicRules, string,
     topic::{APPLICATIONS, Filter, SERVER, container, without_outer_slashes},
 };
 use banyan_model::{Entity, Path, Scl};
@@ -125,7 +125,7 @@ impl TopicRules {
     fn is_topic(&self, levels: &[&str], rule: Option<usize>) -> bool {
         self.renamed.iter().position(|(from, _)| from.matches(levels)) == rule
             && !self.ignored.iter().any(|ignored| ignored.matches(levels))
-            && !levels.iter().any(|level| level.contains(['+', '#', '/']))
+            && !levels.iter().any(|level| level.contains(['+', '#', '/']) || !string::is_valid(level))
     }
 }
 
@@ -315,7 +315,7 @@ mod tests {
             assert_eq!(heard.as_deref(), expected, "{topic} to {subscriber} {text}");
         }
         let filter = rules.filter(&scl(), &entity(HOME), "$apps/#").expect("sound");
-        for container in ["$mqtt", "a%2Fb", "a%2B"] {
+        for container in ["$mqtt", "a%2Fb", "a%2B", "a%EF%BF%BF"] {
             let path = Path::parse(&format!("applications/home/containers/{container}")).expect("a path");
             assert_eq!(rules.topic(&filter, &path), None, "no topic leads to {path}");
         }

@@ -3,13 +3,15 @@
 //! Topics begin at the entity that logged in: devices of one make all publish under the same first level, and each owner has
 //! his own. The operator begins one level higher, at the applications.
 
-use super::{MessageRefusal, RefusalCause};
+use super::{MessageRefusal, RefusalCause, string};
 use banyan_model::{Entity, Path, Scl};
 
 /// Topics about a server itself, which Mosquitto's bridges send, too.
 pub(super) const SERVER: &str = "$SYS";
 /// First level of topics that begin at the applications, for everybody.
 pub(super) const APPLICATIONS: &str = "$apps";
+/// Maximum number of levels below an application. The resource tree does not nest containers more deeply.
+const LEVELS_MAX: usize = 28;
 
 /// A topic that stands for another one.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -86,6 +88,9 @@ impl TopicRules {
         if topic.contains(['+', '#']) {
             return invalid("+ and # are for subscriptions only");
         }
+        if !string::is_valid(topic) {
+            return invalid("must not contain control characters or Unicode noncharacters");
+        }
         let levels: Vec<&str> = without_outer_slashes(topic).split('/').collect();
         if levels[0] == SERVER || self.ignored.iter().any(|filter| filter.matches(&levels)) {
             return Ok(Place::Nowhere);
@@ -112,6 +117,9 @@ impl TopicRules {
             [first, ..] if first.starts_with('$') => {
                 return invalid("names a container that begins with $");
             }
+            _ if levels.len() > LEVELS_MAX => {
+                return invalid(&format!("has too many levels; at most {LEVELS_MAX} are allowed"));
+            }
             _ => {}
         }
         let is_own = match own {
@@ -124,7 +132,7 @@ impl TopicRules {
             return invalid(if levels.contains(&"") {
                 "has an empty level"
             } else {
-                "has too many levels, or one that is too long, `.`, `..` or has control characters"
+                "has a level that is `.`, `..` or too long"
             });
         }
         Ok(Place::Container { path, is_own })
@@ -273,10 +281,22 @@ pub(super) mod tests {
         ] {
             assert_eq!(place(&rules, "/m2m/applications/home", topic), expected, "{topic}");
         }
-        for topic in ["a\0b", "a/../b", "a\u{7f}", &"x".repeat(257), &["x"; 40].join("/")] {
-            let refusal = place(&rules, "/m2m/applications/home", topic);
-            assert!(refusal.starts_with("topic: has too many levels"), "{topic:?}: {refusal}");
+        for (topic, expected) in [
+            ("a\0b", "control characters"),
+            ("a\u{7f}", "control characters"),
+            ("a\u{ffff}", "noncharacters"),
+            ("a/../b", "`..`"),
+            (&"x".repeat(257), "too long"),
+            (&["x"; 29].join("/"), "too many levels"),
+            (&["x"; 31].join("/"), "too many levels"),
+            (&["x"; 40].join("/"), "too many levels"),
+        ] {
+            let home = Entity("/m2m/applications/home".to_owned());
+            let refusal = rules.place(&scl(), &home, topic).expect_err(topic);
+            assert_eq!(refusal.cause, RefusalCause::Topic);
+            assert!(refusal.why.contains(expected), "{topic:?}: {}", refusal.why);
         }
+        assert!(place(&rules, "/m2m/applications/home", &["x"; 28].join("/")).ends_with("/subcontainers/x"));
     }
 
     #[test]

@@ -2,11 +2,16 @@
 
 use super::Message;
 use crate::request::readings;
-use banyan_model::{Body, Entity, Method, Path, RequestPrimitive, readings::ReadingsRequest};
+use banyan_codec::readings::{Arrival, NewBatch, READINGS_MAX};
+use banyan_model::{
+    Body, Entity, Method, Path, Refusal, RequestPrimitive, StatusCode, readings::ReadingsRequest,
+};
 use bytes::Bytes;
 
 /// Returns the request that stores a message in a container, as a contentInstance. Readings in it count at their own times, and if
 /// they have any, a message that is sent again is stored once.
+///
+/// If the message has more readings than a batch may have, the request has a malformed body, and the cluster rejects it.
 pub fn store(container: &Path, message: &Message, requesting_entity: Entity) -> RequestPrimitive {
     let Message { payload, media_type, is_retained, .. } = message;
     let media_type = media_type.as_deref().unwrap_or_else(|| guess(payload));
@@ -16,8 +21,24 @@ pub fn store(container: &Path, message: &Message, requesting_entity: Entity) -> 
         Some(ReadingsRequest::Store { span, .. }) => span,
         _ => None,
     };
+    if span.is_none()
+        && let Some(refusal) = too_many_readings(media_type, payload)
+    {
+        request.body = Body::Malformed(refusal);
+    }
     request.readings = Some(ReadingsRequest::Store { span, once: true, is_retained: *is_retained });
     request
+}
+
+/// Returns the error for a payload that exceeds the limit of a batch. Once stored, none of its readings could be queried.
+fn too_many_readings(media_type: &str, payload: &[u8]) -> Option<Refusal> {
+    // A reading takes at least one byte, so ordinary messages are not parsed again.
+    if payload.len() <= READINGS_MAX {
+        return None;
+    }
+    let arrival = Arrival { at: readings::now(), time: None, zone: None };
+    let refusal = NewBatch::read(Some(media_type), payload, arrival).err()?;
+    (refusal.status == StatusCode::PayloadTooLarge).then_some(refusal)
 }
 
 /// Returns the request that stores octets in a container, as a contentInstance.

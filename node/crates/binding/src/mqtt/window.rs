@@ -58,6 +58,11 @@ impl Window {
         }
     }
 
+    /// Removes the message that was added last, because it could not be sent. It does not count as having overtaken others.
+    pub(super) fn discard_newest(&mut self) {
+        self.messages.pop_back();
+    }
+
     /// Gives up the oldest message if it was overtaken and the window is full. Returns its topic.
     pub(super) fn give_up(&mut self) -> Option<String> {
         let is_overtaken = self.messages.front().is_some_and(|oldest| oldest.number < self.arrived);

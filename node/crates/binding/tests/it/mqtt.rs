@@ -1,6 +1,7 @@
 //! MQTT as octets: what real clients send, and what they make of the answers. The connection has no socket, so its time is
 //! the test's.
 
+mod limits;
 mod pieces;
 
 use crate::bench::scl;

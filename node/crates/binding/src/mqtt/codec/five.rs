@@ -5,7 +5,7 @@ use super::{
     RefusalCause, Subscription, SubscriptionAnswer, from_qos, keep_alive, password, publication, to_publish,
     v5,
 };
-use crate::mqtt::{QoS, RetainedWanted, SESSION_EXPIRY_MAX, Will};
+use crate::mqtt::{QoS, RetainedWanted, SESSION_EXPIRY_MAX, Will, string};
 use std::{num::NonZeroU16, time::Duration};
 
 /// Answers have reasons. They are left out for clients that take only shorter packets than this.
@@ -129,8 +129,9 @@ pub(super) fn write(answer: &Answer<'_>, packet_bytes_max: usize) -> v5::Packet 
         }
         Answer::Deliver(delivery, id) => {
             let mut publish = to_publish(delivery, id);
+            let media_type = delivery.media_type.filter(|media_type| string::is_valid(media_type));
             publish.properties = Some(v5::PublishProperties {
-                content_type: delivery.media_type.map(|media_type| media_type.to_owned().into()),
+                content_type: media_type.map(|media_type| media_type.to_owned().into()),
                 subscription_ids: delivery.subscription.into_iter().collect(),
                 ..v5::PublishProperties::default()
             });
@@ -189,7 +190,7 @@ pub(super) fn write(answer: &Answer<'_>, packet_bytes_max: usize) -> v5::Packet 
     }
 }
 
-/// Returns the beginning of a text without line ends, at which mosquitto_pub breaks off.
+/// Returns the start of a text as a valid MQTT string. A reason may quote stored or received text.
 fn one_line(text: &str) -> String {
-    text.chars().map(|c| if c.is_control() { ' ' } else { c }).take(REASON_MAX).collect()
+    text.chars().map(|c| if string::is_allowed(c) { c } else { ' ' }).take(REASON_MAX).collect()
 }

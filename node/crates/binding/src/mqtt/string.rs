@@ -1,0 +1,16 @@
+//! Rules for the strings in a packet (MQTT 5, 1.5.4).
+//!
+//! Other protocols can store text that MQTT cannot carry. A client may treat a packet with such text as malformed and close
+//! its connection, as Mosquitto's clients do.
+
+/// Returns true if the text can be sent as an MQTT string.
+pub(super) fn is_valid(text: &str) -> bool {
+    u16::try_from(text.len()).is_ok() && text.chars().all(is_allowed)
+}
+
+/// Returns false for control characters and Unicode noncharacters.
+pub(super) fn is_allowed(character: char) -> bool {
+    let is_noncharacter =
+        matches!(character, '\u{fdd0}'..='\u{fdef}') || u32::from(character) & 0xfffe == 0xfffe;
+    !character.is_control() && !is_noncharacter
+}
