@@ -1,5 +1,7 @@
 //! Devices that publish by MQTT 3.1.1: what the cluster is asked, and what they are told.
 
+mod sessions;
+
 use super::{Running, node::Node, start_with, until_ready};
 use banyan_model::{Path, StatusCode};
 use std::{

@@ -1,12 +1,13 @@
 //! Keeps the session of one connection up to date in the tree.
 
 use super::{
-    kept::{Document, Intrusion, KeptSubscription, SessionPlace, Watch},
-    subscriptions::Opened,
+    kept::{AMENDED_FROM, Amendment, Document, Intrusion, KeptSubscription, SessionPlace, Watch},
+    subscriptions::{Opened, Subscriptions},
 };
 use banyan_binding::mqtt::{MessageRefusal, RefusalCause};
 use futures_util::future::{BoxFuture, FutureExt};
 use std::{
+    collections::HashSet,
     future::pending,
     time::{Duration, Instant},
 };
@@ -31,14 +32,23 @@ pub(super) struct Keeper {
     kept_at: Option<Instant>,
     /// Number of messages that were settled when the document was made.
     settled: u64,
-    /// True if the subscriptions have changed since.
+    /// Revision of the latest document.
+    revision: u64,
+    /// Number of subscriptions in the latest document; 0 if it may not be the stored one.
+    document_size: usize,
+    /// Filters whose subscriptions have changed since the latest document.
+    changed_filters: HashSet<String>,
+    /// True if there is a change that is in neither the document nor its amendment.
     has_changed: bool,
+    /// True if the container of the amendment expires no earlier than the document.
+    is_amendment_kept: bool,
     /// Subscriptions that are confirmed once they are stored.
     unconfirmed: Vec<Opened>,
 }
 
-/// The outcome of storing a document.
+/// The outcome of storing a document or an amendment.
 struct Saved {
+    is_amendment: bool,
     watch: Option<Watch>,
     confirmed: Vec<Opened>,
     result: Result<(), MessageRefusal>,
@@ -71,7 +81,11 @@ pub(super) async fn resume(place: SessionPlace, is_clean: bool, session_expiry: 
         saved_at: Instant::now(),
         kept_at: None,
         settled: 0,
+        revision: 0,
+        document_size: 0,
+        changed_filters: HashSet::new(),
         has_changed: false,
+        is_amendment_kept: false,
         unconfirmed: Vec::new(),
     };
     let mut subscriptions = Vec::new();
@@ -92,7 +106,7 @@ pub(super) async fn resume(place: SessionPlace, is_clean: bool, session_expiry: 
 
 impl Keeper {
     async fn take_over(&mut self, document: Document) -> Vec<KeptSubscription> {
-        let Document { connection, is_connected, mut subscriptions } = document;
+        let Document { connection, is_connected, mut subscriptions, .. } = document;
         let mut watch = match self.place.watch().await {
             Ok(watch) => watch,
             Err(why) => {
@@ -105,6 +119,7 @@ impl Keeper {
             connection: self.place.connection,
             is_connected: false,
             subscriptions: subscriptions.clone(),
+            revision: 0,
         };
         if let Err(refusal) = self.place.write(&own).await {
             tracing::debug!(why = refusal.why, "an MQTT session cannot go on");
@@ -143,20 +158,33 @@ impl Keeper {
             }
         };
         tokio::select! {
-            Saved { watch, confirmed, result } = saved => {
-                self.saving = None;
-                self.watch = self.watch.take().or(watch);
-                KeeperNews::Saved(confirmed, result)
-            }
+            saved = saved => self.finish_saving(saved),
             intrusion = intrusion => match intrusion {
                 Intrusion::Replaced => KeeperNews::Replaced,
                 Intrusion::Overwritten => {
+                    self.document_size = 0;
                     self.has_changed = true;
                     KeeperNews::SaveDue
                 }
             },
             () = due => KeeperNews::SaveDue,
         }
+    }
+
+    fn finish_saving(&mut self, Saved { is_amendment, watch, confirmed, result }: Saved) -> KeeperNews {
+        self.saving = None;
+        self.watch = self.watch.take().or(watch);
+        if result.is_err() {
+            self.document_size = 0;
+            if is_amendment {
+                // A quota may allow no further container. The document does not need one.
+                self.is_amendment_kept = false;
+                self.has_changed = true;
+                self.unconfirmed.extend(confirmed);
+                return KeeperNews::SaveDue;
+            }
+        }
+        KeeperNews::Saved(confirmed, result)
     }
 
     /// Returns the time for the next document; `None` while the last one is being stored or is up to date.
@@ -168,14 +196,22 @@ impl Keeper {
             return Some(self.saved_at);
         }
         let kept_until = self.kept_at.map(|kept_at| kept_at + KEEP_EVERY);
-        let progress = (settled != self.settled).then(|| self.saved_at + SAVE_EVERY);
+        let is_outdated = settled != self.settled || !self.changed_filters.is_empty();
+        let progress = is_outdated.then(|| self.saved_at + SAVE_EVERY);
         kept_until.into_iter().chain(progress).min()
     }
 
-    /// The subscriptions have changed. `opened`: to be confirmed when they are stored.
-    pub(super) fn change(&mut self, opened: Option<Opened>) {
+    /// Records new subscriptions, which are confirmed once they are stored.
+    pub(super) fn subscribe(&mut self, mut opened: Opened) {
         self.has_changed = true;
-        self.unconfirmed.extend(opened);
+        self.changed_filters.extend(std::mem::take(&mut opened.filters));
+        self.unconfirmed.push(opened);
+    }
+
+    /// Records that a subscription was removed.
+    pub(super) fn unsubscribe(&mut self, filter: String) {
+        self.has_changed = true;
+        self.changed_filters.insert(filter);
     }
 
     /// Returns true if it is time for a document.
@@ -183,19 +219,61 @@ impl Keeper {
         self.due_at(settled).is_some_and(|due_at| due_at <= Instant::now())
     }
 
-    /// Begins to store the session.
-    pub(super) fn save(&mut self, subscriptions: Vec<KeptSubscription>, settled: u64) {
+    /// Starts to store the session: only the recent changes if that is much cheaper, otherwise the whole document.
+    pub(super) fn save(&mut self, subscriptions: &mut Subscriptions, settled: u64) {
+        // Each amendment repeats the earlier changes. The total cost is lowest if it stays near the square root of the document.
+        let is_small = self.changed_filters.len() <= self.document_size.isqrt();
+        let is_recent = self.saved_at.elapsed() < SAVE_EVERY;
+        if self.has_changed && self.document_size >= AMENDED_FROM && is_small && is_recent {
+            self.save_amendment(subscriptions.kept_for(&self.changed_filters, settled));
+        } else {
+            self.save_document(subscriptions.kept(settled), settled);
+        }
+    }
+
+    fn save_amendment(&mut self, replacements: Vec<KeptSubscription>) {
+        self.has_changed = false;
+        let confirmed = std::mem::take(&mut self.unconfirmed);
+        let is_kept = std::mem::replace(&mut self.is_amendment_kept, true);
+        let amendment = Amendment {
+            connection: self.place.connection,
+            revision: self.revision,
+            filters: self.changed_filters.clone(),
+            replacements,
+        };
+        let place = self.place.clone();
+        let session_expiry = self.session_expiry;
+        let saving = async move {
+            let result = place.amend(&amendment).await;
+            if !is_kept && result.is_ok() {
+                place.keep_amendment(session_expiry).await;
+            }
+            Saved { is_amendment: true, watch: None, confirmed, result }
+        };
+        self.saving = Some(saving.boxed());
+    }
+
+    fn save_document(&mut self, subscriptions: Vec<KeptSubscription>, settled: u64) {
         let now = Instant::now();
         let keeps = self.kept_at.is_none_or(|kept_at| kept_at + KEEP_EVERY <= now);
         if keeps {
             self.kept_at = Some(now);
+            self.is_amendment_kept = false;
         }
         self.saved_at = now;
         self.settled = settled;
+        self.revision += 1;
+        self.document_size = subscriptions.len();
+        self.changed_filters = HashSet::new();
         self.has_changed = false;
         let confirmed = std::mem::take(&mut self.unconfirmed);
         let has_watch = self.watch.is_some();
-        let document = Document { connection: self.place.connection, is_connected: true, subscriptions };
+        let document = Document {
+            connection: self.place.connection,
+            is_connected: true,
+            subscriptions,
+            revision: self.revision,
+        };
         let place = self.place.clone();
         let session_expiry = self.session_expiry;
         let saving = async move {
@@ -204,14 +282,14 @@ impl Keeper {
                 Ok(watch) => watch,
                 Err(why) => {
                     let result = Err(MessageRefusal::new(RefusalCause::Other, why));
-                    return Saved { watch: None, confirmed, result };
+                    return Saved { is_amendment: false, watch: None, confirmed, result };
                 }
             };
             let result = place.write(&document).await;
             if keeps && result.is_ok() {
                 place.keep(session_expiry, true).await;
             }
-            Saved { watch, confirmed, result }
+            Saved { is_amendment: false, watch, confirmed, result }
         };
         self.saving = Some(saving.boxed());
     }
@@ -228,7 +306,8 @@ impl Keeper {
         if self.session_expiry.is_zero() {
             return self.place.delete().await;
         }
-        let document = Document { connection: self.place.connection, is_connected: false, subscriptions };
+        let document =
+            Document { connection: self.place.connection, is_connected: false, subscriptions, revision: 0 };
         match self.place.write(&document).await {
             Ok(()) => self.place.keep(self.session_expiry, false).await,
             Err(refusal) => tracing::debug!(why = refusal.why, "an MQTT session is not kept"),

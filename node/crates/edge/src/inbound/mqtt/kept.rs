@@ -2,6 +2,7 @@
 //!
 //! Nothing is queued: the containers keep the messages. A session is a document with its subscriptions and how far each has come.
 //! It lies in the tree of the client's entity, below a container to which no topic leads, so any edge can go on with it.
+//! Recent changes to a large session are stored next to the document, as an [`Amendment`] (docs/decisions/0084).
 
 use super::{
     progress::{Checkpoint, MessagePlace},
@@ -15,13 +16,17 @@ use banyan_model::{
     path::Slot,
 };
 use banyan_program::clock;
-use serde::{Deserialize, Serialize};
-use std::{num::NonZeroU32, sync::Arc, time::Duration};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use std::{collections::HashSet, num::NonZeroU32, sync::Arc, time::Duration};
 
 /// Container with the sessions of an entity.
 const SESSIONS: &str = "$mqtt";
 /// Container of a session in which a connection says that it has ended, because the client has another one.
 const ENDED: &str = "ended";
+/// Container of a session that holds its latest [`Amendment`].
+const AMENDMENT: &str = "amendment";
+/// A document with fewer subscriptions is cheap to rewrite, and is never amended.
+pub(super) const AMENDED_FROM: usize = 32;
 const MEDIA_TYPE: &str = "application/json";
 /// Time for which the document is kept beyond the session while the client is connected, so that it is renewed rarely.
 const MARGIN: Duration = Duration::from_secs(2 * 60 * 60);
@@ -36,6 +41,23 @@ pub(super) struct Document {
     /// False once the client has left.
     pub(super) is_connected: bool,
     pub(super) subscriptions: Vec<KeptSubscription>,
+    /// Distinguishes the documents that one connection writes while its client is connected. Missing before 0.4.0.
+    #[serde(default)]
+    pub(super) revision: u64,
+}
+
+/// All changes to the subscriptions since one document was written.
+///
+/// It must not parse as a [`Document`], which [`Watch::ended`] would take for the end of the connection.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(super) struct Amendment {
+    /// The connection and the revision of that document.
+    pub(super) connection: u64,
+    pub(super) revision: u64,
+    /// The filters that were subscribed to or unsubscribed from.
+    pub(super) filters: HashSet<String>,
+    /// The current subscriptions to those filters.
+    pub(super) replacements: Vec<KeptSubscription>,
 }
 
 /// A subscription as stored.
@@ -65,6 +87,16 @@ struct SeenMessage {
     container: String,
     time_ms: i64,
     sequence: u64,
+}
+
+impl Document {
+    /// Applies an amendment, unless it belongs to another document.
+    fn amend(&mut self, amendment: Amendment) {
+        if amendment.connection == self.connection && amendment.revision == self.revision {
+            self.subscriptions.retain(|subscription| !amendment.filters.contains(&subscription.filter));
+            self.subscriptions.extend(amendment.replacements);
+        }
+    }
 }
 
 impl KeptSubscription {
@@ -172,9 +204,20 @@ impl SessionPlace {
         })
     }
 
-    /// Returns the document, if there is one that this release can read.
+    /// Returns the document with its amendment applied, if there is one that this release can read.
     pub(super) async fn read(&self) -> Option<Document> {
-        let latest = self.container.child("contentInstances").child("latest");
+        let mut document: Document = self.latest(&self.container).await?;
+        if document.is_connected
+            && document.subscriptions.len() >= AMENDED_FROM
+            && let Some(amendment) = self.latest(&self.subcontainer(AMENDMENT)).await
+        {
+            document.amend(amendment);
+        }
+        Some(document)
+    }
+
+    async fn latest<T: DeserializeOwned>(&self, container: &Path) -> Option<T> {
+        let latest = container.child("contentInstances").child("latest");
         let question = || RequestPrimitive::new(Method::Retrieve, latest.clone(), self.entity());
         match self.writer.ask(&self.sender, question).await.body {
             Body::Representation(instance) => match instance.get("content") {
@@ -190,13 +233,34 @@ impl SessionPlace {
     /// # Errors
     /// The cluster refuses it, for example because there are too many resources.
     pub(super) async fn write(&self, document: &Document) -> Result<(), MessageRefusal> {
-        let octets = serde_json::to_vec(document).expect("texts and numbers only").into();
-        let instance = || value::instance(&self.container, MEDIA_TYPE, &octets, self.entity());
-        self.writer.store_own(&self.sender, &self.container, instance).await
+        self.store(&self.container, document).await
+    }
+
+    /// Stores the amendment in place of the previous one.
+    ///
+    /// # Errors
+    /// The cluster rejects it.
+    pub(super) async fn amend(&self, amendment: &Amendment) -> Result<(), MessageRefusal> {
+        self.store(&self.subcontainer(AMENDMENT), amendment).await
+    }
+
+    async fn store(&self, container: &Path, value: &(impl Serialize + Sync)) -> Result<(), MessageRefusal> {
+        let bytes = serde_json::to_vec(value).expect("texts and numbers only").into();
+        let instance = || value::instance(container, MEDIA_TYPE, &bytes, self.entity());
+        self.writer.store_own(&self.sender, container, instance).await
     }
 
     /// Keeps the document for as long as the session, counted from now.
     pub(super) async fn keep(&self, session_expiry: Duration, is_connected: bool) {
+        self.keep_latest(&self.container, session_expiry, is_connected).await;
+    }
+
+    /// Keeps the latest amendment for at least as long as the document.
+    pub(super) async fn keep_amendment(&self, session_expiry: Duration) {
+        self.keep_latest(&self.subcontainer(AMENDMENT), session_expiry, true).await;
+    }
+
+    async fn keep_latest(&self, path: &Path, session_expiry: Duration, is_connected: bool) {
         let margin = if is_connected { MARGIN } else { Duration::ZERO };
         let millis = i64::try_from((session_expiry + margin).as_millis()).unwrap_or(i64::MAX);
         let mut container = Representation::new(ResourceType::Container);
@@ -204,7 +268,7 @@ impl SessionPlace {
         container.set("maxNrOfInstances", Value::Long(1));
         let update = || RequestPrimitive {
             body: Body::Representation(container.clone()),
-            ..RequestPrimitive::new(Method::Update, self.container.clone(), self.entity())
+            ..RequestPrimitive::new(Method::Update, path.clone(), self.entity())
         };
         let answer = self.writer.ask(&self.sender, update).await;
         if answer.status != StatusCode::Ok {
@@ -219,11 +283,9 @@ impl SessionPlace {
 
     /// Says that this connection has ended, after its will, and how far its subscriptions have come.
     pub(super) async fn say_ended(&self, subscriptions: Vec<KeptSubscription>) -> Result<(), MessageRefusal> {
-        let container = self.container.child("subcontainers").child(ENDED);
-        let document = Document { connection: self.connection, is_connected: false, subscriptions };
-        let octets = serde_json::to_vec(&document).expect("texts and numbers only").into();
-        let instance = || value::instance(&container, MEDIA_TYPE, &octets, self.entity());
-        self.writer.store_own(&self.sender, &container, instance).await
+        let document =
+            Document { connection: self.connection, is_connected: false, subscriptions, revision: 0 };
+        self.store(&self.subcontainer(ENDED), &document).await
     }
 
     /// Watches the document from now on.
@@ -234,6 +296,10 @@ impl SessionPlace {
         let source =
             Source::open(self.client.clone(), self.container.clone(), self.entity(), Beginning::Next).await?;
         Ok(Watch { source, container: self.container.clone(), connection: self.connection })
+    }
+
+    fn subcontainer(&self, name: &str) -> Path {
+        self.container.child("subcontainers").child(name)
     }
 
     fn entity(&self) -> banyan_model::Entity {
@@ -282,6 +348,25 @@ impl Watch {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_amendment_applies_only_to_its_own_document() {
+        // As 0.3.0 writes it.
+        let stored = r#"{"connection":7,"is_connected":true,"subscriptions":[{"filter":"a","qos":1,
+            "leaves_out_own":false,"keeps_retain_flag":false,"identifier":null,"sources":[]}]}"#;
+        let document: Document = serde_json::from_str(stored).expect("a document");
+        let added = KeptSubscription { filter: "b".to_owned(), ..document.subscriptions[0].clone() };
+        for (connection, revision, expected) in [(7, 0, "b"), (7, 1, "a"), (8, 0, "a")] {
+            let filters = ["a".to_owned(), "b".to_owned()].into();
+            let amendment = Amendment { connection, revision, filters, replacements: vec![added.clone()] };
+            let json = serde_json::to_string(&amendment).expect("JSON");
+            assert!(serde_json::from_str::<Document>(&json).is_err());
+            let mut amended = document.clone();
+            amended.amend(amendment);
+            let filters: Vec<&str> = amended.subscriptions.iter().map(|kept| kept.filter.as_str()).collect();
+            assert_eq!(filters, [expected]);
+        }
+    }
 
     #[test]
     fn a_subscription_comes_back_as_it_was() {

@@ -252,7 +252,7 @@ impl Session {
             self.deliver_waiting();
             let settled = self.link.connection.settled();
             if let Some(keeper) = self.keeper.as_mut().filter(|keeper| keeper.is_due(settled)) {
-                keeper.save(self.subscriptions.kept(settled), settled);
+                keeper.save(&mut self.subscriptions, settled);
             }
             if last == Reading::Full && reading != Reading::Full {
                 self.link.connection.resume(Instant::now());
@@ -376,7 +376,8 @@ impl Session {
                     let answers: Vec<bool> =
                         filters.iter().map(|filter| self.subscriptions.remove(filter)).collect();
                     if let Some(keeper) = &mut self.keeper {
-                        keeper.change(None);
+                        let removed = filters.into_iter().zip(&answers).filter(|(_, existed)| **existed);
+                        removed.for_each(|(filter, _)| keeper.unsubscribe(filter));
                     }
                     self.link.connection.answer_unsubscribe(id, &answers);
                 }
@@ -465,7 +466,7 @@ impl Session {
                 }
                 match &mut self.keeper {
                     // Confirmed once it is stored, so that it survives this edge.
-                    Some(keeper) if opened.id.is_some() => keeper.change(Some(opened)),
+                    Some(keeper) if opened.id.is_some() => keeper.subscribe(opened),
                     _ => self.answer(&opened),
                 }
             }

@@ -23,7 +23,7 @@ use futures_util::{
     stream::FuturesUnordered,
 };
 use std::{
-    collections::{HashMap, VecDeque, hash_map::Entry},
+    collections::{HashMap, HashSet, VecDeque, hash_map::Entry},
     num::NonZeroU16,
 };
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -86,6 +86,7 @@ pub(super) enum News {
 pub(super) struct Opened {
     /// Of the packet; `None`: the subscriptions are those of an earlier connection.
     pub(super) id: Option<NonZeroU16>,
+    pub(super) filters: Vec<String>,
     pub(super) answers: Vec<SubscriptionAnswer>,
     /// By their filters.
     pub(super) refusals: Vec<(String, MessageRefusal)>,
@@ -240,8 +241,15 @@ impl Subscriptions {
                 };
                 (filter, qos, opened)
             });
-            let mut opened = Opened { id, answers: Vec::new(), refusals: Vec::new(), sources: Vec::new() };
+            let mut opened = Opened {
+                id,
+                filters: Vec::new(),
+                answers: Vec::new(),
+                refusals: Vec::new(),
+                sources: Vec::new(),
+            };
             for (filter, qos, sources) in join_all(opening).await {
+                opened.filters.push(filter.clone());
                 opened.answers.push(match sources {
                     Ok(sources) => {
                         opened.sources.extend(sources);
@@ -344,12 +352,12 @@ impl Subscriptions {
 
     /// Returns the subscriptions as they are kept for the next connection.
     pub(super) fn kept(&mut self, settled: u64) -> Vec<KeptSubscription> {
-        let kept = self.active.values_mut().map(|active| {
-            active.progress.values_mut().for_each(|progress| progress.settle(settled));
-            let sources = active.progress.iter().map(|(scope, progress)| (scope, progress.checkpoint()));
-            KeptSubscription::new(&active.subscription, sources)
-        });
-        kept.collect()
+        self.active.values_mut().map(|active| active.kept(settled)).collect()
+    }
+
+    /// Like [`Subscriptions::kept`], but only for these filters.
+    pub(super) fn kept_for(&mut self, filters: &HashSet<String>, settled: u64) -> Vec<KeptSubscription> {
+        filters.iter().filter_map(|filter| Some(self.active.get_mut(filter)?.kept(settled))).collect()
     }
 
     /// Keeps a message until the client has room for it.
@@ -376,6 +384,14 @@ impl Subscriptions {
         for active in self.active.values_mut().filter(|active| active.subscription.leaves_out_own) {
             active.own_messages.remove(container, payload);
         }
+    }
+}
+
+impl ActiveSubscription {
+    fn kept(&mut self, settled: u64) -> KeptSubscription {
+        self.progress.values_mut().for_each(|progress| progress.settle(settled));
+        let sources = self.progress.iter().map(|(scope, progress)| (scope, progress.checkpoint()));
+        KeptSubscription::new(&self.subscription, sources)
     }
 }
 
