@@ -119,7 +119,7 @@ pub enum Closing {
     Replaced,
     /// The client has been silent for too long.
     Silence,
-    /// The client's token is no longer valid.
+    /// The client's credential is no longer valid, or its application was deleted.
     Revoked,
 }
 
@@ -349,7 +349,10 @@ impl Connection {
             Closing::Stop => (DisconnectReasonCode::ServerShuttingDown, ""),
             Closing::Replaced => (DisconnectReasonCode::SessionTakenOver, ""),
             Closing::Silence => (DisconnectReasonCode::KeepAliveTimeout, ""),
-            Closing::Revoked => (DisconnectReasonCode::NotAuthorized, "the token is no longer valid"),
+            Closing::Revoked => (
+                DisconnectReasonCode::NotAuthorized,
+                "the credential is no longer valid, or the application was deleted",
+            ),
         };
         self.write(&Answer::Closed { code, why });
     }

@@ -12,6 +12,7 @@ mod link;
 mod login;
 mod own_messages;
 mod progress;
+mod registration;
 mod session;
 mod source;
 mod subscriptions;
@@ -90,8 +91,8 @@ impl Service {
                 self.report(sender, topic, &refusal.why);
                 &messages.refused
             }
-            Outcome::Revoked => {
-                self.report(sender, topic, "the token is no longer valid");
+            Outcome::Revoked(why) => {
+                self.report(sender, topic, why);
                 &messages.refused
             }
         };
@@ -100,7 +101,7 @@ impl Service {
 
     /// Tells the operator that something was refused.
     fn report(&self, sender: &Sender, topic: &str, why: &str) {
-        let Sender { client, id, peer } = sender;
+        let Sender { client, id, peer, .. } = sender;
         self.metrics.mqtt.refusals.add(&client.entity.0, id, peer.address, topic, why);
     }
 }

@@ -1,5 +1,6 @@
 //! Devices that publish by MQTT 3.1.1: what the cluster is asked, and what they are told.
 
+mod access;
 mod sessions;
 
 use super::{Running, node::Node, start_with, until_ready};
@@ -122,6 +123,22 @@ async fn a_message_is_tried_again_and_a_refused_one_acknowledged() {
     ] {
         assert!(metrics.contains(line), "{line} is not in\n{metrics}");
     }
+}
+
+#[tokio::test]
+async fn a_message_is_not_acknowledged_while_the_cluster_cannot_store_it() {
+    let node = Node::without_map().await;
+    node.publish_map();
+    let edge = start(&node).await;
+    let mut device = Device::connect(address(&edge), 0, &["plug"]).await;
+    assert_eq!(device.answer().await, Some(ACCEPTED));
+    // The response of a node to a retained message before the cluster uses the feature that stores the flag.
+    node.answer_writes(&[StatusCode::ServiceUnavailable; 2]);
+    device.send(&packet(0x33, &[&text("home/switch"), &[0, 1], b"on"])).await;
+    device.send(&[0xc0, 0]).await;
+    assert_eq!(device.packet().await, Some(vec![0xd0, 0]), "the connection stays responsive");
+    assert_eq!(device.answer().await, Some([0x40, 2, 0, 1]));
+    assert_eq!(node.requests().iter().filter(|line| line.starts_with("Create")).count(), 3);
 }
 
 #[tokio::test]

@@ -10,6 +10,7 @@ use super::{
     kept::SessionPlace,
     link::Link,
     login::{Newcomer, log_in},
+    registration::Registration,
     subscriptions::{Arrived, Due, News, Opened, Subscriptions},
     turns::Turns,
     writer::{Outcome, Sender},
@@ -87,7 +88,7 @@ async fn enter(
     if let Some(socket) = options.filter(|_| login.keep_alive.is_none()) {
         probe(&socket);
     }
-    let sender = Arc::new(Sender { client, id, peer });
+    let sender = Arc::new(Sender { client, id, peer, registration: Registration::default() });
     let mut resumed = Resumed { keeper: None, subscriptions: Vec::new() };
     // A client without an id cannot have a session yet.
     if assigned.is_none() || !login.session_expiry.is_zero() {
@@ -281,6 +282,9 @@ impl Session {
                         let why = format!("the session is not kept: {}", refusal.why);
                         self.service.report(&self.sender, "", &why);
                     }
+                    if self.sender.registration.is_deleted() {
+                        return Ending::Closed(Closing::Revoked, Some(Dismissal::Revoked));
+                    }
                     confirmed.iter().for_each(|opened| self.answer(opened));
                 }
                 Step::KeeperNews(KeeperNews::Replaced) => {
@@ -450,7 +454,7 @@ impl Session {
         self.service.metrics.mqtt.times.took(arrived.elapsed());
         self.service.count(&self.sender, &topic, &outcome);
         let refusal = match &outcome {
-            Outcome::Revoked => return false,
+            Outcome::Revoked(_) => return false,
             Outcome::Refused(refusal) => Some(refusal),
             Outcome::Stored | Outcome::Repeated | Outcome::Ignored => None,
         };

@@ -2,6 +2,7 @@
 //!
 //! A message is tried again until the cluster answers: nearly all devices send it once and never ask what came of it.
 
+use super::registration::Registration;
 use crate::{
     cluster::Forwarder,
     inbound::{ClusterContext, EdgeContext},
@@ -23,6 +24,12 @@ use tokio::time::sleep;
 const PAUSE: Duration = Duration::from_secs(1);
 /// Longest pause between two attempts.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
+/// Number of attempts after which the operator learns why a write is delayed. An election needs fewer.
+const ATTEMPTS_UNREPORTED: u32 = 3;
+/// Number of segments in the path of a container directly below an application or an scl.
+const TOP_CONTAINER_SEGMENTS: usize = 4;
+
+const DELETED: &str = "the client's application was deleted while it was connected";
 
 /// Stores messages in the tree.
 pub(super) struct Writer {
@@ -40,6 +47,7 @@ pub(super) struct Sender {
     /// Its client id; empty if it left that to the server.
     pub(super) id: String,
     pub(super) peer: Peer,
+    pub(super) registration: Registration,
 }
 
 /// What became of a message.
@@ -51,8 +59,8 @@ pub(super) enum Outcome {
     /// It is no value.
     Ignored,
     Refused(MessageRefusal),
-    /// The token of the client is no longer valid.
-    Revoked,
+    /// The client has lost its access for this reason, and its connection must close.
+    Revoked(&'static str),
 }
 
 impl Writer {
@@ -82,7 +90,10 @@ impl Writer {
         is_again: bool,
     ) -> Outcome {
         if !self.admit(sender).await {
-            return Outcome::Revoked;
+            return Outcome::Revoked("the token is no longer valid");
+        }
+        if sender.registration.is_deleted() {
+            return Outcome::Revoked(DELETED);
         }
         if is_again && self.is_newest(sender, container, message).await {
             return Outcome::Repeated;
@@ -102,6 +113,7 @@ impl Writer {
                 StatusCode::NotFound if message.payload.is_empty() => Outcome::Ignored,
                 _ => Outcome::Refused(refusal(answer)),
             },
+            Err(_) if sender.registration.is_deleted() => Outcome::Revoked(DELETED),
             Err(refusal) => Outcome::Refused(refusal),
         }
     }
@@ -126,12 +138,19 @@ impl Writer {
         container: &Path,
         instance: impl Fn() -> RequestPrimitive,
     ) -> Result<ResponsePrimitive, MessageRefusal> {
-        let answer = self.ask(sender, &instance).await;
-        if answer.status != StatusCode::NotFound {
-            return Ok(answer);
+        // Read before the request: another message of the connection may be creating the application right now.
+        let was_registered = sender.registration.is_confirmed();
+        let mut answer = self.ask(sender, &instance).await;
+        if answer.status == StatusCode::NotFound {
+            self.create_containers(sender, container, was_registered).await?;
+            answer = self.ask(sender, instance).await;
         }
-        self.create_containers(sender, container).await?;
-        Ok(self.ask(sender, instance).await)
+        // The operator's topics lead to many applications, none of which is its own.
+        let is_stored = matches!(answer.status, StatusCode::Created | StatusCode::Ok);
+        if is_stored && !was_registered && sender.client.entity.0 != self.scl.base {
+            sender.registration.confirm();
+        }
+        Ok(answer)
     }
 
     /// Waits until the sender may send another message. Returns false if its token is no longer valid.
@@ -171,8 +190,14 @@ impl Writer {
         }
     }
 
-    /// Creates a container and what is missing above it.
-    async fn create_containers(&self, sender: &Sender, container: &Path) -> Result<(), MessageRefusal> {
+    /// Creates a container and what is missing above it. `was_registered`: a missing application was deleted, and is not
+    /// created again.
+    async fn create_containers(
+        &self,
+        sender: &Sender,
+        container: &Path,
+        was_registered: bool,
+    ) -> Result<(), MessageRefusal> {
         // From the container up to its application, the resources without their collections.
         let segments = container.segments();
         let first = if segments[0] == "scls" { 4 } else { 2 };
@@ -183,8 +208,12 @@ impl Writer {
         for resource in &resources {
             match self.ask(sender, || create(resource, sender)).await {
                 answer if is_there(&answer) => break,
-                answer if answer.status == StatusCode::NotFound => missing += 1,
-                answer => return Err(refusal(answer)),
+                answer if answer.status != StatusCode::NotFound => return Err(refusal(answer)),
+                _ if was_registered && resource.segments().len() == TOP_CONTAINER_SEGMENTS => {
+                    sender.registration.mark_deleted();
+                    return Err(MessageRefusal::new(RefusalCause::Right, DELETED));
+                }
+                _ => missing += 1,
             }
         }
         for resource in resources[..missing].iter().rev() {
@@ -211,6 +240,11 @@ impl Writer {
             }
             sleep(pause(&answer, attempt)).await;
             attempt += 1;
+            if attempt == ATTEMPTS_UNREPORTED {
+                let Sender { client, id, peer, .. } = sender;
+                let why = format!("delayed: {}", answer.info);
+                self.forwarder.metrics.mqtt.refusals.add(&client.entity.0, id, peer.address, "", &why);
+            }
         }
     }
 }
