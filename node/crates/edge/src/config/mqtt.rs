@@ -20,6 +20,9 @@ pub struct Mqtt {
     /// A balancer in front of both listeners sends the address of each client by the PROXY protocol, version 1 or 2. The
     /// limits for connections of one source are then the balancer's task. Default false.
     pub proxy_protocol: bool,
+    /// Expect the PROXY protocol header only on `listen_tls`, so that an Ingress or another HTTP proxy can use `listen`. Takes
+    /// precedence over `proxy_protocol`. Default false.
+    pub proxy_protocol_tls_only: bool,
     /// Limit for a packet, in octets; a message above it is skipped and refused. Default 1 MiB.
     pub packet_bytes_max: usize,
     /// Limit of messages of one connection that are not stored yet, and of those that it has not acknowledged; further ones
@@ -60,6 +63,7 @@ impl Default for Mqtt {
             listen: None,
             listen_tls: None,
             proxy_protocol: false,
+            proxy_protocol_tls_only: false,
             packet_bytes_max: 1 << 20,
             in_flight_max: const { NonZeroU16::new(100).expect("more than 0") },
             subscriptions_max: 1_000,
@@ -72,6 +76,11 @@ impl Default for Mqtt {
 impl Mqtt {
     pub(crate) fn listens(&self) -> bool {
         self.listen.or(self.listen_tls).is_some()
+    }
+
+    /// Returns true if connections to the TLS listener, or to the plain one, start with a PROXY protocol header.
+    pub(crate) fn is_proxied(&self, is_tls: bool) -> bool {
+        if self.proxy_protocol_tls_only { is_tls } else { self.proxy_protocol }
     }
 
     pub(crate) fn rules(&self) -> Result<TopicRules, ConfigError> {
@@ -112,6 +121,24 @@ impl Config {
             packet_bytes_max: self.mqtt.packet_bytes_max,
             in_flight_max: self.mqtt.in_flight_max,
             packet_timeout: millis(self.limits.body_timeout_ms),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_proxy_protocol_applies_to_both_listeners_or_only_to_tls() {
+        for (proxy_protocol, proxy_protocol_tls_only, plain_and_tls) in [
+            (false, false, [false, false]),
+            (true, false, [true, true]),
+            (true, true, [false, true]),
+            (false, true, [false, true]),
+        ] {
+            let settings = Mqtt { proxy_protocol, proxy_protocol_tls_only, ..Mqtt::default() };
+            assert_eq!([false, true].map(|is_tls| settings.is_proxied(is_tls)), plain_and_tls);
         }
     }
 }

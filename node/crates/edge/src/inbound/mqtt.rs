@@ -143,12 +143,13 @@ impl Inbound for Mqtt {
             let (Some(port), Some(mut channel)) = (port, channel) else { continue };
             info!(address = %port.address, "{} takes MQTT", port.setting);
             let mut acceptor = edge.acceptor();
-            if config.mqtt.proxy_protocol {
+            let is_proxied = config.mqtt.is_proxied(channel.shakes_hands());
+            if is_proxied {
                 channel = Arc::new(Proxied(channel));
                 // All connections come from the balancer.
                 acceptor = Acceptor { source_connections_max: 0, source_half_open_max: 0, ..acceptor };
             }
-            if config.mqtt.proxy_protocol || !channel.shakes_hands() {
+            if is_proxied || !channel.shakes_hands() {
                 acceptor.handshakes_per_second = 0;
             }
             let channel = metrics.with_connection_counters(port.setting, channel);

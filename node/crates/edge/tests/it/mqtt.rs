@@ -254,6 +254,20 @@ async fn a_balancer_may_stand_in_front() {
     }
 }
 
+#[tokio::test]
+async fn an_ingress_may_use_the_plain_listener_without_a_proxy_header() {
+    let node = Node::without_map().await;
+    node.publish_map();
+    let edge = start_with(&node, |config| {
+        config.mqtt.listen = Some(([127, 0, 0, 1], 0).into());
+        config.mqtt.proxy_protocol = true;
+        config.mqtt.proxy_protocol_tls_only = true;
+    })
+    .await;
+    let mut device = Device::connect(address(&edge), 0, &["page"]).await;
+    assert_eq!(device.answer().await, Some(ACCEPTED));
+}
+
 impl Device {
     /// Subscribes with this QoS, and waits for the answer.
     async fn subscribe(&mut self, filter: &str, qos: u8) -> u8 {
