@@ -23,7 +23,7 @@ pub use codec::Fault;
 pub use connect::{Login, LoginRefusal, SESSION_EXPIRY_MAX, Will};
 pub use connection::{Closing, Connection, End, Event, Limits, SubscriptionAnswer};
 pub use filter::TopicFilter;
-pub use identify::{Client, log_in};
+pub use identify::{Client, authenticate, log_in};
 pub use topic::{Place, TopicRule, TopicRules, TopicRulesError};
 
 use banyan_model::{Refusal, StatusCode};

@@ -117,6 +117,8 @@ pub(super) enum Answer<'a> {
         limits: Limits,
     },
     Refused(&'a LoginRefusal),
+    /// A CONNACK for a client that is above a limit, with the reason.
+    OverQuota(&'a str),
     Acknowledged {
         receipt: Receipt,
         refusal: Option<&'a MessageRefusal>,

@@ -283,6 +283,11 @@ impl Connection {
         self.write(&Answer::Refused(refusal));
     }
 
+    /// Rejects a client that is above a limit and may try again later. Only version 5 gets a CONNACK. The connection must close.
+    pub fn reject_over_quota(&mut self, why: &str) {
+        self.write(&Answer::OverQuota(why));
+    }
+
     /// Confirms that a message is stored or refused. The answers must have the order of the messages (MQTT 3.1.1, 4.6).
     pub fn acknowledge(&mut self, receipt: Receipt, refusal: Option<&MessageRefusal>) {
         if receipt.id.is_some() {

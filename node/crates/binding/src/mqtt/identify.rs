@@ -5,7 +5,7 @@ use crate::{
     percent,
     request::{
         claims::{Claims, Field},
-        identity::{Identification, Identity, Peer, Secret, TokenClaim},
+        identity::{CredentialRef, Identification, Identity, Peer, Secret, TokenClaim},
     },
 };
 use banyan_model::{Entity, Refusal, Scl, StatusCode};
@@ -30,6 +30,19 @@ pub async fn log_in<I: Identity>(
     login: &Login,
     operator: Option<&Scl>,
 ) -> Result<Client, Option<LoginRefusal>> {
+    authenticate(identity, peer, login, operator).await.map(|(client, _)| client)
+}
+
+/// Like [`log_in`], but also returns the credential that was accepted. The connection must close when that becomes invalid.
+///
+/// # Errors
+/// `None`: the cluster does not respond, so the login can be neither accepted nor rejected now.
+pub async fn authenticate<I: Identity>(
+    identity: &I,
+    peer: &Peer,
+    login: &Login,
+    operator: Option<&Scl>,
+) -> Result<(Client, CredentialRef), Option<LoginRefusal>> {
     if let Some(scl) = operator {
         let claims = Claims { from: Field::Text(&scl.base), ..Claims::default() };
         return resolve(identity, peer, &claims).await.map_err(refusal);
@@ -46,14 +59,20 @@ pub async fn log_in<I: Identity>(
     outcome
 }
 
-async fn resolve<I: Identity>(identity: &I, peer: &Peer, claims: &Claims<'_>) -> Result<Client, Refusal> {
-    match identity.requester(peer, claims)? {
-        Identification::Known(entity) => Ok(Client { entity, token: None }),
+async fn resolve<I: Identity>(
+    identity: &I,
+    peer: &Peer,
+    claims: &Claims<'_>,
+) -> Result<(Client, CredentialRef), Refusal> {
+    let client = match identity.requester(peer, claims)? {
+        Identification::Known(entity) => Client { entity, token: None },
         Identification::Token(claim) => {
             let entity = identity.resolve(claim.clone()).await?;
-            Ok(Client { entity, token: Some(claim) })
+            Client { entity, token: Some(claim) }
         }
-    }
+    };
+    let credential = identity.credential(peer, claims, &client.entity);
+    Ok((client, credential))
 }
 
 /// Returns what a login can mean in terms of HTTP: a user with a password; a token as password; for ThingsBoard's devices a

@@ -41,32 +41,43 @@ pub fn is_request(octets: &[u8]) -> bool {
 /// # Errors
 /// The client was refused and has its answer, or is gone.
 pub async fn accept(
-    mut stream: Box<dyn Stream>,
+    stream: Box<dyn Stream>,
     received: BytesMut,
     protocol: &str,
     is_allowed: impl Fn(&HeaderMap) -> bool,
 ) -> Result<WebSocket, HandshakeError> {
-    let refusal = match read(&mut stream, received).await? {
-        Some(headers) => match answer(&headers, protocol) {
-            Some(_) if !is_of_same_host(&headers) && !is_allowed(&headers) => {
-                let origin = headers.get(header::ORIGIN).map(HeaderValue::as_bytes).unwrap_or_default();
-                HandshakeError::Origin(String::from_utf8_lossy(origin).into_owned())
-            }
-            Some(answer) => {
-                stream.write_all(answer.as_bytes()).await?;
+    let check = move |headers: &HeaderMap| {
+        let may_connect = is_of_same_host(headers) || is_allowed(headers);
+        if may_connect { Ok(()) } else { Err(forbidden(headers).to_string()) }
+    };
+    accept_checked(stream, received, protocol, check).await
+}
+
+/// Like [`accept`], but `check` alone decides on the headers of every valid handshake. Its error is sent with status 403.
+///
+/// # Errors
+/// The client was rejected and has its response, or is gone. [`HandshakeError::Origin`] means that `check` failed.
+pub async fn accept_checked(
+    mut stream: Box<dyn Stream>,
+    received: BytesMut,
+    protocol: &str,
+    check: impl FnOnce(&HeaderMap) -> Result<(), String>,
+) -> Result<WebSocket, HandshakeError> {
+    let headers = read(&mut stream, received).await?;
+    let handshake = headers.and_then(|headers| Some((answer(&headers, protocol)?, headers)));
+    let (refusal, last) = match handshake {
+        Some((response, headers)) => match check(&headers) {
+            Ok(()) => {
+                stream.write_all(response.as_bytes()).await?;
                 stream.flush().await?;
                 return Ok(WebSocket::new(stream));
             }
-            None => HandshakeError::Other,
+            Err(why) => (forbidden(&headers), last_answer(StatusCode::FORBIDDEN, &why)),
         },
-        None => HandshakeError::Other,
-    };
-    let last = match &refusal {
-        HandshakeError::Origin(_) => last_answer(StatusCode::FORBIDDEN, &refusal.to_string()),
-        _ => last_answer(
-            StatusCode::BAD_REQUEST,
-            &format!("this port speaks {protocol}, over TCP or WebSocket (version 13)"),
-        ),
+        None => {
+            let why = format!("this port speaks {protocol}, over TCP or WebSocket (version 13)");
+            (HandshakeError::Other, last_answer(StatusCode::BAD_REQUEST, &why))
+        }
     };
     stream.write_all(&last).await?;
     stream.shutdown().await?;
@@ -74,6 +85,11 @@ pub async fn accept(
     let mut rest = [0; 1_024];
     while stream.read(&mut rest).await? > 0 {}
     Err(refusal)
+}
+
+fn forbidden(headers: &HeaderMap) -> HandshakeError {
+    let origin = headers.get(header::ORIGIN).map(HeaderValue::as_bytes).unwrap_or_default();
+    HandshakeError::Origin(String::from_utf8_lossy(origin).into_owned())
 }
 
 /// Reads the headers of a request; `None`: it is invalid, or too long.

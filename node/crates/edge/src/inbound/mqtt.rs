@@ -19,14 +19,8 @@ mod subscriptions;
 mod turns;
 mod writer;
 
-use super::{ClusterContext, EdgeContext, Inbound, Port, StartError, cors::Cors};
-use crate::{
-    Config,
-    cluster::{Forwarder, Revocable},
-    config::millis,
-    metrics::Metrics,
-    outbound::Outbound,
-};
+use super::{ClusterContext, EdgeContext, Inbound, Port, StartError};
+use crate::{Config, cluster::Forwarder, config::millis, guard::Guard, metrics::Metrics, outbound::Outbound};
 use banyan_binding::{
     Acceptor, Budget, Proxied,
     http::{Channel, Plain},
@@ -34,7 +28,7 @@ use banyan_binding::{
     mqtt::{Limits, TopicRules},
 };
 use clients::Clients;
-use std::{sync::Arc, time::Duration};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{sync::SetOnce, task::JoinSet};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
@@ -58,8 +52,9 @@ struct Service {
     login_timeout: Duration,
     /// Limit for each connection.
     subscriptions_max: usize,
-    /// Web pages whose scripts may connect.
-    pages: Cors,
+    /// The setting `mqtt.listen`.
+    plain_address: Option<SocketAddr>,
+    guard: Arc<Guard>,
     clients: Arc<Clients>,
     metrics: Arc<Metrics>,
     stop: CancellationToken,
@@ -74,6 +69,7 @@ struct Cluster {
     is_open: bool,
     rules: TopicRules,
     writer: Arc<Writer>,
+    guard: Arc<Guard>,
     /// For observers.
     client: banyan_client::Client,
     budget: Budget,
@@ -132,14 +128,17 @@ impl Inbound for Mqtt {
             limits: config.mqtt_limits(),
             login_timeout: millis(config.limits.header_timeout_ms),
             subscriptions_max: config.mqtt.subscriptions_max,
-            pages: Cors(config.cors.origins.clone()),
+            plain_address: config.mqtt.listen,
+            guard: Arc::clone(&edge.guard),
             clients: Arc::new(Clients::new(Arc::clone(metrics))),
             metrics: Arc::clone(metrics),
             stop: stop.clone(),
             cluster: SetOnce::new(),
         });
         let without_tls: Arc<dyn Channel> = Arc::new(Plain);
-        for (port, channel) in [(self.plain.take(), Some(without_tls)), (self.tls.take(), edge.tls.clone())] {
+        for (port, channel) in
+            [(self.plain.take(), Some(without_tls)), (self.tls.take(), edge.tls_of("mqtt.listen_tls"))]
+        {
             let (Some(port), Some(mut channel)) = (port, channel) else { continue };
             info!(address = %port.address, "{} takes MQTT", port.setting);
             let mut acceptor = edge.acceptor();
@@ -164,11 +163,6 @@ impl Inbound for Mqtt {
         Ok(())
     }
 
-    fn revocable(&self) -> Option<Arc<dyn Revocable>> {
-        let clients = Arc::clone(&self.service.as_ref()?.clients);
-        Some(clients)
-    }
-
     fn open(&mut self, edge: &EdgeContext, cluster: &ClusterContext) -> Vec<Box<dyn Outbound>> {
         let Some(service) = &self.service else { return Vec::new() };
         let forwarder = Forwarder { timeout: REQUEST_TIMEOUT, ..cluster.forwarder().clone() };
@@ -177,6 +171,7 @@ impl Inbound for Mqtt {
             is_open: edge.config.open,
             rules: self.rules.clone(),
             writer: Arc::new(Writer::new(forwarder, cluster, edge)),
+            guard: Arc::clone(&edge.guard),
             client: edge.client.clone(),
             budget: cluster.budget(),
         };

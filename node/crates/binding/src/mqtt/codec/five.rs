@@ -108,6 +108,11 @@ pub(super) fn write(answer: &Answer<'_>, packet_bytes_max: usize) -> v5::Packet 
             let reason_string = reason(refusal.why());
             v5::Packet::from(v5::ConnectAck { reason_code, reason_string, ..v5::ConnectAck::default() })
         }
+        Answer::OverQuota(why) => v5::Packet::from(v5::ConnectAck {
+            reason_code: v5::ConnectAckReason::QuotaExceeded,
+            reason_string: reason(why),
+            ..v5::ConnectAck::default()
+        }),
         Answer::Acknowledged { receipt, refusal } => {
             let reason_code = match refusal.map(|refusal| refusal.cause) {
                 None => v5::PublishAckReason::Success,

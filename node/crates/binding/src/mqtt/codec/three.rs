@@ -97,6 +97,7 @@ pub(super) fn write(answer: &Answer<'_>) -> Option<v3::Packet> {
         }
         Answer::Unsubscribed { id: packet_id, .. } => v3::Packet::UnsubscribeAck { packet_id },
         Answer::Pong => v3::Packet::PingResponse,
-        Answer::Closed { .. } => return None,
+        // A client that is told that the server is unavailable may never reconnect.
+        Answer::OverQuota(_) | Answer::Closed { .. } => return None,
     })
 }

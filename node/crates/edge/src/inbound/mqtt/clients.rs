@@ -1,13 +1,11 @@
 //! Clients that are connected here, by entity and client id. A client has one connection: a new one takes the place of the
 //! old one, whose will comes before the new one is let in.
 
-use crate::{cluster::Revocable, metrics::Metrics};
-use banyan_binding::identity::Digest;
-use banyan_client::keys::{Closure, Closures};
-use futures_util::future::{BoxFuture, pending, ready};
+use crate::metrics::Metrics;
 use parking_lot::Mutex;
 use std::{
     collections::HashMap,
+    future::pending,
     net::SocketAddr,
     sync::Arc,
     time::{Duration, Instant},
@@ -50,7 +48,6 @@ struct Entry {
     is_present: bool,
     /// Number of short connections that were thrown out one after the other.
     conflicts: u32,
-    token: Option<Digest>,
     dismissal: watch::Sender<Option<Dismissal>>,
     ended: CancellationToken,
 }
@@ -62,8 +59,6 @@ pub(super) enum Dismissal {
     Replaced { is_clean: bool },
     /// The client has connected at another edge, and goes on with its session there.
     Elsewhere,
-    /// Its token was revoked.
-    Revoked,
 }
 
 /// Place of a connected client, which is free once this is dropped.
@@ -81,19 +76,13 @@ impl Clients {
     }
 
     /// Gives a client its place, once an older connection of it has ended.
-    pub(super) async fn enter(
-        self: &Arc<Self>,
-        key: ClientKey,
-        address: SocketAddr,
-        token: Option<Digest>,
-        is_clean: bool,
-    ) -> Seat {
+    pub(super) async fn enter(self: &Arc<Self>, key: ClientKey, address: SocketAddr, is_clean: bool) -> Seat {
         if let Some((rival, conflicts)) = self.rival(&key) {
             let why = format!("the client id connects again and again, also from {}", rival.ip());
             self.metrics.mqtt.refusals.add(&key.0, &key.1, address, "", &why);
             sleep((PAUSE_FIRST * 2_u32.saturating_pow(conflicts - 1)).min(PAUSE_MAX)).await;
         }
-        let (seat, older) = self.sit(key, address, token);
+        let (seat, older) = self.sit(key, address);
         if let Some(older) = older {
             older.dismissal.send_replace(Some(Dismissal::Replaced { is_clean }));
             // A message that the cluster does not take now must not keep the client out.
@@ -110,12 +99,7 @@ impl Clients {
     }
 
     /// Takes a place. Returns the connection that had it.
-    fn sit(
-        self: &Arc<Self>,
-        key: ClientKey,
-        address: SocketAddr,
-        token: Option<Digest>,
-    ) -> (Seat, Option<Entry>) {
+    fn sit(self: &Arc<Self>, key: ClientKey, address: SocketAddr) -> (Seat, Option<Entry>) {
         let (dismissal, dismissed) = watch::channel(None);
         let ended = CancellationToken::new();
         let mut state = self.state.lock();
@@ -129,7 +113,6 @@ impl Clients {
             since: Instant::now(),
             is_present: true,
             conflicts: rival.map_or(0, |rival| rival.conflicts + 1),
-            token,
             dismissal,
             ended: ended.clone(),
         };
@@ -178,20 +161,5 @@ impl Drop for Seat {
         }
         drop(state);
         self.ended.cancel();
-    }
-}
-
-impl Revocable for Clients {
-    /// Ends the connections of revoked tokens. If it is not known which were revoked, a token is checked with the next
-    /// message of its client.
-    fn apply<'a>(&'a self, _asked_at: tokio::time::Instant, closures: &'a Closures) -> BoxFuture<'a, ()> {
-        if !closures.closed.is_empty() {
-            let is_revoked = |token: Digest| closures.closed.contains(&Closure::Token(token));
-            let state = self.state.lock();
-            for entry in state.connections.values().filter(|entry| entry.token.is_some_and(is_revoked)) {
-                entry.dismissal.send_replace(Some(Dismissal::Revoked));
-            }
-        }
-        Box::pin(ready(()))
     }
 }

@@ -4,7 +4,7 @@ use super::{
     kept::{AMENDED_FROM, Amendment, Document, Intrusion, KeptSubscription, SessionPlace, Watch},
     subscriptions::{Opened, Subscriptions},
 };
-use banyan_binding::mqtt::{MessageRefusal, RefusalCause};
+use banyan_binding::mqtt::MessageRefusal;
 use futures_util::future::{BoxFuture, FutureExt};
 use std::{
     collections::HashSet,
@@ -109,8 +109,8 @@ impl Keeper {
         let Document { connection, is_connected, mut subscriptions, .. } = document;
         let mut watch = match self.place.watch().await {
             Ok(watch) => watch,
-            Err(why) => {
-                tracing::debug!(why, "an MQTT session cannot go on");
+            Err(refusal) => {
+                tracing::debug!(why = refusal.why, "an MQTT session cannot go on");
                 return Vec::new();
             }
         };
@@ -280,9 +280,8 @@ impl Keeper {
             let watch = if has_watch { Ok(None) } else { place.watch().await.map(Some) };
             let watch = match watch {
                 Ok(watch) => watch,
-                Err(why) => {
-                    let result = Err(MessageRefusal::new(RefusalCause::Other, why));
-                    return Saved { is_amendment: false, watch: None, confirmed, result };
+                Err(refusal) => {
+                    return Saved { is_amendment: false, watch: None, confirmed, result: Err(refusal) };
                 }
             };
             let result = place.write(&document).await;

@@ -6,7 +6,7 @@
 
 use super::{
     progress::{Checkpoint, MessagePlace},
-    source::{Beginning, Source},
+    source::{Beginning, Source, WhenFull},
     writer::{Sender, Writer},
 };
 use banyan_binding::mqtt::{MessageRefusal, QoS, RetainedWanted, Subscription, value};
@@ -292,9 +292,10 @@ impl SessionPlace {
     ///
     /// # Errors
     /// A node does not offer this.
-    pub(super) async fn watch(&self) -> Result<Watch, String> {
+    pub(super) async fn watch(&self) -> Result<Watch, MessageRefusal> {
+        let scope = self.container.clone();
         let source =
-            Source::open(self.client.clone(), self.container.clone(), self.entity(), Beginning::Next).await?;
+            Source::open(self.client.clone(), scope, self.entity(), Beginning::Next, WhenFull::Wait).await?;
         Ok(Watch { source, container: self.container.clone(), connection: self.connection })
     }
 

@@ -37,16 +37,17 @@ impl Link {
         Link { stream, connection, stuck_since: None }
     }
 
-    /// Opens the WebSocket, if the first octets ask for one. Otherwise they are of MQTT, and remain.
+    /// Opens the WebSocket, if the first octets ask for one. Otherwise they are of MQTT, and remain. `check` decides on the
+    /// headers of the handshake.
     pub(super) async fn open(
         mut self,
-        is_allowed: impl Fn(&HeaderMap) -> bool,
+        check: impl FnOnce(&HeaderMap) -> Result<(), String>,
     ) -> Result<Link, HandshakeError> {
         if !self.exchange(true).await || !websocket::is_request(self.connection.input()) {
             return Ok(self);
         }
         let request = self.connection.input().split();
-        let socket = websocket::accept(self.stream, request, "mqtt", is_allowed).await?;
+        let socket = websocket::accept_checked(self.stream, request, "mqtt", check).await?;
         Ok(Link { stream: Box::new(socket), ..self })
     }
 

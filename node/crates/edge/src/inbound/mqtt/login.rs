@@ -1,12 +1,13 @@
 //! The beginning of a connection: who the client is.
 
 use super::{Cluster, Service, link::Link};
+use crate::guard::CredentialWatch;
 use banyan_binding::{
     HalfOpen,
     identity::Peer,
     mqtt::{self, Client, Event, Login, LoginRefusal},
-    websocket::HandshakeError,
 };
+use http::HeaderMap;
 use std::{
     sync::Arc,
     time::{Duration, Instant},
@@ -24,6 +25,7 @@ pub(super) struct Newcomer {
     pub(super) link: Link,
     pub(super) login: Login,
     pub(super) client: Client,
+    pub(super) credential: CredentialWatch,
     pub(super) cluster: Arc<Cluster>,
 }
 
@@ -47,12 +49,11 @@ pub(super) async fn log_in(
             return None;
         }
     };
-    drop(half_open);
-    let identifying = service.stop.run_until_cancelled(identify(service, peer, &login));
+    let identifying = service.stop.run_until_cancelled(identify(service, peer, &login, half_open));
     // A client that is told that the server is unavailable may never come back, so it is told nothing.
     let (cluster, client) = timeout(IDENTIFY_TIMEOUT, identifying).await.ok()??;
     match client {
-        Ok(client) => Some(Newcomer { link, login, client, cluster }),
+        Ok((client, credential)) => Some(Newcomer { link, login, client, credential, cluster }),
         Err(refusal) => {
             // Without a password, the user may be a token.
             let user = login.user.as_deref().filter(|_| login.password.is_some()).unwrap_or_default();
@@ -66,13 +67,15 @@ pub(super) async fn log_in(
 
 /// Reads the first packet, which may come through a WebSocket. `None`: the connection has ended already.
 async fn read_login(service: &Service, link: Link, peer: &Peer) -> Option<(Link, Option<Login>)> {
-    let mut link = match link.open(|headers| service.pages.allowed(headers).is_some()).await {
+    let check = |headers: &HeaderMap| {
+        service.guard.check_page(service.plain_address, peer, headers).map_err(|refusal| {
+            service.metrics.mqtt.refusals.add("", "", peer.address, "", &refusal.info);
+            refusal.info
+        })
+    };
+    let mut link = match link.open(check).await {
         Ok(link) => link,
         Err(refusal) => {
-            if let HandshakeError::Origin(_) = refusal {
-                let why = format!("{refusal} (cors.origins)");
-                service.metrics.mqtt.refusals.add("", "", peer.address, "", &why);
-            }
             debug!(address = %peer.address, %refusal, "no WebSocket");
             return None;
         }
@@ -93,17 +96,27 @@ async fn read_login(service: &Service, link: Link, peer: &Peer) -> Option<(Link,
     }
 }
 
-/// Identifies a client as soon as the cluster can.
+/// Identifies a client as soon as the rate limits and the cluster allow.
 async fn identify(
     service: &Service,
     peer: &Peer,
     login: &Login,
-) -> (Arc<Cluster>, Result<Client, LoginRefusal>) {
+    half_open: HalfOpen,
+) -> (Arc<Cluster>, Result<(Client, CredentialWatch), LoginRefusal>) {
+    // Counted before the credential is checked, so that failed logins count too. Until then the connection is half open,
+    // which limits the number of logins that one source can have waiting.
+    service.guard.wait_source(peer.address).await;
+    drop(half_open);
     let cluster = Arc::clone(service.cluster.wait().await);
     let operator = cluster.is_open.then(|| cluster.writer.scl());
     loop {
-        match mqtt::log_in(&cluster.identity, peer, login, operator).await {
-            Ok(client) => return (cluster, Ok(client)),
+        match mqtt::authenticate(&cluster.identity, peer, login, operator).await {
+            Ok((client, credential)) => {
+                let credential = service.guard.watch(&credential);
+                // Looking for the client's session is a request to the cluster.
+                service.guard.wait_entity(cluster.writer.scl(), &client.entity).await;
+                return (cluster, Ok((client, credential)));
+            }
             Err(Some(refusal)) => return (cluster, Err(refusal)),
             Err(None) => sleep(IDENTIFY_AGAIN).await,
         }

@@ -13,7 +13,7 @@ use super::{
     registration::Registration,
     subscriptions::{Arrived, Due, News, Opened, Subscriptions},
     turns::Turns,
-    writer::{Outcome, Sender},
+    writer::{CREDENTIAL_ENDED, Outcome, Sender},
 };
 use banyan_binding::{
     NewConnection, Share,
@@ -35,6 +35,7 @@ use socket2::{SockRef, Socket, TcpKeepalive};
 use std::{
     collections::HashSet,
     future::pending,
+    pin::pin,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -71,24 +72,24 @@ pub(super) async fn serve(service: Arc<Service>, channel: Arc<dyn Channel>, new:
     Box::pin(session.run()).await;
 }
 
-/// Lets a client in, once an older connection of it has ended. `None`: the cluster does not find its session in time.
+/// Lets a client in, once an older connection of it has ended. `None`: the cluster does not find its session in time,
+/// or the session cannot be resumed now.
 async fn enter(
     service: &Arc<Service>,
     newcomer: Newcomer,
     peer: Peer,
     options: Option<Socket>,
 ) -> Option<Session> {
-    let Newcomer { mut link, login, client, cluster } = newcomer;
+    let Newcomer { mut link, login, client, credential, cluster } = newcomer;
     let id = login.client_id;
     let assigned = id.is_empty().then(|| format!("{:016x}", rand::random::<u64>()));
     let key_id = assigned.clone().unwrap_or_else(|| id.clone());
     let key = (client.entity.0.clone(), key_id.clone());
-    let token = client.token.as_ref().map(|token| token.digest);
-    let seat = service.clients.enter(key, peer.address, token, login.is_clean).await;
+    let seat = service.clients.enter(key, peer.address, login.is_clean).await;
     if let Some(socket) = options.filter(|_| login.keep_alive.is_none()) {
         probe(&socket);
     }
-    let sender = Arc::new(Sender { client, id, peer, registration: Registration::default() });
+    let sender = Arc::new(Sender { client, id, peer, credential, registration: Registration::default() });
     let mut resumed = Resumed { keeper: None, subscriptions: Vec::new() };
     // A client without an id cannot have a session yet.
     if assigned.is_none() || !login.session_expiry.is_zero() {
@@ -100,7 +101,17 @@ async fn enter(
     }
     let Resumed { keeper, subscriptions: kept } = resumed;
     let mut subscriptions = Subscriptions::new(keeper.is_some());
-    let is_restored = subscriptions.restore(&kept, &cluster, &sender.client.entity);
+    let is_restored = match subscriptions.restore(&kept, &cluster, &sender) {
+        Ok(is_restored) => is_restored,
+        Err(refusal) => {
+            // The session stays stored. Accepting the client without its subscriptions would lose its messages.
+            service.report(&sender, "", &refusal.why);
+            link.connection.reject_over_quota(&refusal.why);
+            drop(seat);
+            link.end().await;
+            return None;
+        }
+    };
     let acceptance = Acceptance {
         client_id: assigned.as_deref(),
         is_session_present: is_restored && !kept.is_empty(),
@@ -119,6 +130,7 @@ async fn enter(
         compared: HashSet::new(),
         share: Share::default(),
         subscriptions,
+        unanswered_subscribes: 0,
         keeper: keeper.map(Box::new),
     };
     session.will = login.will.filter(|will| session.is_place(&will.message));
@@ -150,6 +162,8 @@ struct Session {
     /// Memory for the packets that are being received.
     share: Share,
     subscriptions: Subscriptions,
+    /// Number of SUBSCRIBE packets without a SUBACK. They count against the limit of messages in flight.
+    unanswered_subscribes: usize,
     /// `None`: the session ends with the connection.
     keeper: Option<Box<Keeper>>,
 }
@@ -186,6 +200,11 @@ enum Ending {
     Closed(Closing, Option<Dismissal>),
 }
 
+impl Ending {
+    /// The client has lost its access.
+    const REVOKED: Ending = Ending::Closed(Closing::Revoked, None);
+}
+
 /// What can be read now.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Reading {
@@ -202,6 +221,9 @@ impl Session {
         let ending = self.exchange().await;
         debug!(client = ?self.seat.key(), ?ending, "MQTT connection ended");
         self.seat.leave();
+        let mut kept = self.subscriptions.kept(self.link.connection.settled());
+        // Closes the watches now, since the next connection of the client needs their permits.
+        self.subscriptions = Subscriptions::new(false);
         // What was received counts, also if its sender has left: most devices send a value and close the connection.
         let finishing = async {
             while let Some(stored) = self.pending.next().await {
@@ -216,7 +238,6 @@ impl Session {
             self.link.connection.close(closing);
         }
         let is_elsewhere = matches!(ending, Ending::Closed(_, Some(Dismissal::Elsewhere)));
-        let mut kept = self.subscriptions.kept(self.link.connection.settled());
         let Session { service, cluster, sender, mut seat, will, link, mut keeper, .. } = self;
         let will = will.filter(|_| ending != Ending::Goodbye);
         // The next connection of the client waits for the will, but not for the end of this one.
@@ -245,6 +266,8 @@ impl Session {
     /// Serves the client until one end closes the connection.
     async fn exchange(&mut self) -> Ending {
         let mut last = Reading::Open;
+        let credential = self.sender.credential.clone();
+        let mut credential_ended = pin!(credential.ended());
         loop {
             let reading = match self.read_packets() {
                 Ok(reading) => reading,
@@ -262,10 +285,19 @@ impl Session {
                 self.service.metrics.refused.bodies.inc();
             }
             last = reading;
-            match self.step(reading).await {
+            let step = tokio::select! {
+                // Checked first, so that nothing is delivered after it.
+                biased;
+                () = &mut credential_ended => {
+                    self.service.report(&self.sender, "", CREDENTIAL_ENDED);
+                    return Ending::REVOKED;
+                }
+                step = self.step(reading) => step,
+            };
+            match step {
                 Step::Stored(stored) => {
                     if !self.acknowledge(stored) {
-                        return Ending::Closed(Closing::Revoked, Some(Dismissal::Revoked));
+                        return Ending::REVOKED;
                     }
                 }
                 Step::News(news) => {
@@ -283,7 +315,7 @@ impl Session {
                         self.service.report(&self.sender, "", &why);
                     }
                     if self.sender.registration.is_deleted() {
-                        return Ending::Closed(Closing::Revoked, Some(Dismissal::Revoked));
+                        return Ending::REVOKED;
                     }
                     confirmed.iter().for_each(|opened| self.answer(opened));
                 }
@@ -324,13 +356,7 @@ impl Session {
             news = keeper => Step::KeeperNews(news),
             () = sleep(MEMORY_AGAIN), if reading == Reading::WithoutMemory => Step::MemoryMayBeFree,
             () = silence => Step::End(Ending::Closed(Closing::Silence, None)),
-            dismissal = self.seat.dismissed() => {
-                let closing = match dismissal {
-                    Dismissal::Replaced { .. } | Dismissal::Elsewhere => Closing::Replaced,
-                    Dismissal::Revoked => Closing::Revoked,
-                };
-                Step::End(Ending::Closed(closing, Some(dismissal)))
-            }
+            dismissal = self.seat.dismissed() => Step::End(Ending::Closed(Closing::Replaced, Some(dismissal))),
             () = self.service.stop.cancelled() => Step::End(Ending::Closed(Closing::Stop, None)),
         }
     }
@@ -339,7 +365,8 @@ impl Session {
     fn read_packets(&mut self) -> Result<Reading, Ending> {
         loop {
             let in_flight_max = usize::from(self.service.limits.in_flight_max.get());
-            if self.pending.len() >= in_flight_max || !self.link.connection.has_room_for_answers() {
+            let in_flight = self.pending.len() + self.unanswered_subscribes;
+            if in_flight >= in_flight_max || !self.link.connection.has_room_for_answers() {
                 return Ok(Reading::Full);
             }
             let unread = self.link.connection.unread();
@@ -372,9 +399,9 @@ impl Session {
                     })));
                 }
                 Some(Event::Subscribe { id, subscriptions }) => {
-                    let entity = &self.sender.client.entity;
+                    self.unanswered_subscribes += 1;
                     let subscriptions_max = self.service.subscriptions_max;
-                    self.subscriptions.add(id, subscriptions, &self.cluster, entity, subscriptions_max);
+                    self.subscriptions.add(id, subscriptions, &self.cluster, &self.sender, subscriptions_max);
                 }
                 Some(Event::Unsubscribe { id, filters }) => {
                     let answers: Vec<bool> =
@@ -470,7 +497,9 @@ impl Session {
                 }
                 match &mut self.keeper {
                     // Confirmed once it is stored, so that it survives this edge.
-                    Some(keeper) if opened.id.is_some() => keeper.subscribe(opened),
+                    Some(keeper) if opened.id.is_some() && !opened.filters.is_empty() => {
+                        keeper.subscribe(opened)
+                    }
                     _ => self.answer(&opened),
                 }
             }
@@ -480,6 +509,7 @@ impl Session {
 
     fn answer(&mut self, Opened { id, answers, refusals, .. }: &Opened) {
         if let Some(id) = id {
+            self.unanswered_subscribes -= 1;
             let why = refusals.first().map_or("", |(_, refusal)| &refusal.why);
             self.link.connection.answer_subscribe(*id, answers, why);
         }
@@ -558,7 +588,8 @@ async fn publish(
 ) {
     let dismissal = match ending {
         Ending::Closed(_, dismissal @ Some(_)) => dismissal,
-        _ if delay.is_zero() => None,
+        // The writer rejects the will of a client without access, so there is nothing to wait for.
+        _ if delay.is_zero() || ending == Ending::REVOKED => None,
         _ => service.stop.run_until_cancelled(timeout(delay, back)).await.and_then(Result::ok),
     };
     let is_back = matches!(dismissal, Some(Dismissal::Replaced { is_clean: false } | Dismissal::Elsewhere));

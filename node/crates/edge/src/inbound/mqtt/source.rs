@@ -1,6 +1,7 @@
 //! New messages of the containers at or below one path, for one subscription.
 
 use super::progress::{Checkpoint, MessagePlace};
+use banyan_binding::mqtt::{MessageRefusal, RefusalCause};
 use banyan_client::{
     Client, RequestError,
     observe::{Arrival, News, Observation, Observer, Position},
@@ -27,6 +28,15 @@ pub(super) enum Beginning {
     After(Checkpoint),
 }
 
+/// What a source does if a node has reached `request.observers_max`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum WhenFull {
+    /// For a new subscription, whose client is waiting for the SUBACK.
+    Fail,
+    /// For a subscription or a session that the client already relies on.
+    Wait,
+}
+
 pub(super) struct Source {
     client: Client,
     entity: Entity,
@@ -40,13 +50,14 @@ impl Source {
     /// Begins to observe as soon as the cluster can. All messages that are stored from then on will come.
     ///
     /// # Errors
-    /// A node does not offer this.
+    /// A node does not offer this, or is full.
     pub(super) async fn open(
         client: Client,
         scope: Path,
         entity: Entity,
         beginning: Beginning,
-    ) -> Result<Source, String> {
+        when_full: WhenFull,
+    ) -> Result<Source, MessageRefusal> {
         let with_retained = matches!(beginning, Beginning::Retained);
         let checkpoint = match beginning {
             Beginning::After(checkpoint) => Some(checkpoint),
@@ -64,7 +75,11 @@ impl Source {
             };
             match opened {
                 Ok(observer) => break observer,
-                Err(RequestError::Refused(why)) => return Err(why),
+                Err(RequestError::Refused(why)) => return Err(MessageRefusal::new(RefusalCause::Other, why)),
+                Err(RequestError::Busy { .. }) if when_full == WhenFull::Fail => {
+                    let why = "a node has no capacity for more watches (request.observers_max)";
+                    return Err(MessageRefusal::new(RefusalCause::Quota, why));
+                }
                 Err(failure) => debug!(%failure, "an observer is not open yet"),
             }
             sleep(backoff.failed(rand::random())).await;

@@ -8,11 +8,15 @@ use super::{
     kept::KeptSubscription,
     own_messages::OwnMessages,
     progress::Progress,
-    source::{Beginning, Source},
+    source::{Beginning, Source, WhenFull},
+    writer::Sender,
 };
-use banyan_binding::mqtt::{
-    MessageRefusal, QoS, RefusalCause, RetainedWanted, Subscription, SubscriptionAnswer, TopicFilter,
-    TopicRules,
+use banyan_binding::{
+    FairPermit,
+    mqtt::{
+        MessageRefusal, QoS, RefusalCause, RetainedWanted, Subscription, SubscriptionAnswer, TopicFilter,
+        TopicRules,
+    },
 };
 use banyan_client::{Client, observe::Arrival};
 use banyan_model::{Entity, Path};
@@ -25,6 +29,7 @@ use futures_util::{
 use std::{
     collections::{HashMap, HashSet, VecDeque, hash_map::Entry},
     num::NonZeroU16,
+    sync::Arc,
 };
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -61,6 +66,8 @@ struct SourceKey {
     end: CancellationToken,
     /// True for a source that ends after the retained messages, because the subscription has another one for new messages.
     is_extra: bool,
+    /// The entity's share of the watches, which is returned when the last source with this key ends.
+    _permits: Arc<[FairPermit]>,
 }
 
 /// Sources that a subscription needs.
@@ -83,14 +90,18 @@ pub(super) enum News {
 }
 
 /// Subscriptions of one SUBSCRIBE that have begun.
+#[derive(Default)]
 pub(super) struct Opened {
     /// Of the packet; `None`: the subscriptions are those of an earlier connection.
     pub(super) id: Option<NonZeroU16>,
+    /// Filters whose subscriptions were added, changed or removed.
     pub(super) filters: Vec<String>,
     pub(super) answers: Vec<SubscriptionAnswer>,
     /// By their filters.
     pub(super) refusals: Vec<(String, MessageRefusal)>,
     sources: Vec<(SourceKey, Source)>,
+    /// Filter and number of the new subscriptions whose sources could not be opened.
+    failed: Vec<(String, u64)>,
 }
 
 /// A message, with the source that waits until it was sent.
@@ -129,36 +140,43 @@ impl Subscriptions {
         id: NonZeroU16,
         subscriptions: Vec<Subscription>,
         cluster: &Cluster,
-        entity: &Entity,
+        sender: &Arc<Sender>,
         subscriptions_max: usize,
     ) {
-        let mut requests = Vec::new();
-        for subscription in subscriptions {
-            let filter = cluster.rules.filter(cluster.writer.scl(), entity, &subscription.filter);
-            requests.push(Request {
-                filter: subscription.filter.clone(),
-                qos: subscription.qos,
-                sources: filter.and_then(|filter| self.begin(subscription, filter, subscriptions_max)),
-            });
-        }
-        self.open(Some(id), requests, cluster, entity);
+        let entity = &sender.client.entity;
+        let requests = subscriptions.into_iter().map(|subscription| Request {
+            filter: subscription.filter.clone(),
+            qos: subscription.qos,
+            sources: self.begin(subscription, cluster, entity, subscriptions_max),
+        });
+        let requests = requests.collect();
+        self.open(Some(id), requests, cluster, sender);
     }
 
     /// Goes on with the subscriptions of an earlier connection. Returns false if the settings do not allow one of them any more;
     /// then there are none.
-    pub(super) fn restore(&mut self, kept: &[KeptSubscription], cluster: &Cluster, entity: &Entity) -> bool {
+    ///
+    /// # Errors
+    /// The entity has too many watches to resume all of them now.
+    pub(super) fn restore(
+        &mut self,
+        kept: &[KeptSubscription],
+        cluster: &Cluster,
+        sender: &Arc<Sender>,
+    ) -> Result<bool, MessageRefusal> {
         let mut requests = Vec::new();
         for kept in kept {
             let subscription = kept.subscription();
             let text = subscription.filter.clone();
             let qos = subscription.qos;
-            let filter = cluster.rules.filter(cluster.writer.scl(), entity, &text);
-            let begun = filter.and_then(|filter| self.begin(subscription, filter, usize::MAX));
-            let Ok(NewSources { key, mut scopes }) = begun else {
-                self.active.clear();
-                return false;
+            let mut sources = match self.begin(subscription, cluster, &sender.client.entity, usize::MAX) {
+                Ok(sources) => sources,
+                Err(refusal) => {
+                    self.active.clear();
+                    return if refusal.cause == RefusalCause::Quota { Err(refusal) } else { Ok(false) };
+                }
             };
-            for (scope, beginning) in &mut scopes {
+            for (scope, beginning) in &mut sources.scopes {
                 *beginning = kept.beginning(scope);
                 if let (Beginning::After(checkpoint), Some(active)) =
                     (&*beginning, self.active.get_mut(&text))
@@ -167,37 +185,36 @@ impl Subscriptions {
                     active.progress.insert(scope.clone(), Progress::new(checkpoint.clone()));
                 }
             }
-            requests.push(Request { filter: text, qos, sources: Ok(NewSources { key, scopes }) });
+            requests.push(Request { filter: text, qos, sources: Ok(sources) });
         }
-        self.open(None, requests, cluster, entity);
-        true
+        self.open(None, requests, cluster, sender);
+        Ok(true)
     }
 
-    /// Adds a subscription, or changes the one with the same filter.
+    /// Adds a subscription, or changes the one with the same filter. After an error, nothing has changed.
     fn begin(
         &mut self,
         subscription: Subscription,
-        filter: TopicFilter,
+        cluster: &Cluster,
+        entity: &Entity,
         subscriptions_max: usize,
     ) -> Result<NewSources, MessageRefusal> {
+        let filter = cluster.rules.filter(cluster.writer.scl(), entity, &subscription.filter)?;
         let is_full = self.active.len() >= subscriptions_max;
         let retained = subscription.retained;
-        let scopes = |beginning: Beginning| {
-            filter.scopes().iter().map(|scope| (scope.clone(), beginning.clone())).collect::<Vec<_>>()
-        };
         match self.active.entry(subscription.filter.clone()) {
             Entry::Occupied(mut active) => {
                 let active = active.get_mut();
+                let scopes = if retained == RetainedWanted::Always { filter.scopes() } else { &[] };
                 let key = SourceKey {
                     filter: subscription.filter.clone(),
                     number: active.number,
                     end: active.end.clone(),
                     is_extra: true,
+                    _permits: take_permits(cluster, entity, scopes)?,
                 };
                 active.subscription = subscription;
-                let scopes =
-                    if retained == RetainedWanted::Always { scopes(Beginning::Retained) } else { Vec::new() };
-                Ok(NewSources { key, scopes })
+                Ok(NewSources::new(key, scopes, &Beginning::Retained))
             }
             Entry::Vacant(_) if is_full => {
                 let why = format!("more than {subscriptions_max} subscriptions (mqtt.subscriptions_max)");
@@ -211,9 +228,11 @@ impl Subscriptions {
                     number: self.count,
                     end: end.clone(),
                     is_extra: false,
+                    _permits: take_permits(cluster, entity, filter.scopes())?,
                 };
                 let wants_retained = retained != RetainedWanted::Never;
-                let scopes = scopes(if wants_retained { Beginning::Retained } else { Beginning::Next });
+                let beginning = if wants_retained { Beginning::Retained } else { Beginning::Next };
+                let sources = NewSources::new(key, filter.scopes(), &beginning);
                 entry.insert(ActiveSubscription {
                     subscription,
                     filter,
@@ -223,44 +242,56 @@ impl Subscriptions {
                     _guard: end.drop_guard(),
                     number: self.count,
                 });
-                Ok(NewSources { key, scopes })
+                Ok(sources)
             }
         }
     }
 
-    fn open(&mut self, id: Option<NonZeroU16>, requests: Vec<Request>, cluster: &Cluster, entity: &Entity) {
+    /// Opens the sources. `id` is that of the SUBSCRIBE; the subscriptions of a resumed session have none.
+    fn open(
+        &mut self,
+        id: Option<NonZeroU16>,
+        requests: Vec<Request>,
+        cluster: &Cluster,
+        sender: &Arc<Sender>,
+    ) {
         let client = cluster.client.clone();
-        let entity = entity.clone();
+        let writer = Arc::clone(&cluster.writer);
+        let sender = Arc::clone(sender);
         let opening = async move {
+            if id.is_some() {
+                // Each filter searches for retained messages, so each counts as a request. One that is rejected here does not,
+                // but the packet counts at least once.
+                let accepted = requests.iter().filter(|request| request.sources.is_ok()).count();
+                for _ in 0..accepted.max(1) {
+                    writer.wait_for_rate_limits(&sender).await;
+                }
+            }
+            let when_full = if id.is_some() { WhenFull::Fail } else { WhenFull::Wait };
             let client = &client;
-            let entity = &entity;
+            let entity = &sender.client.entity;
             let opening = requests.into_iter().map(|Request { filter, qos, sources }| async move {
+                let created = sources.as_ref().ok().filter(|new| !new.key.is_extra).map(|new| new.key.number);
                 let opened = match sources {
-                    Ok(sources) => open_sources(client, entity, sources).await,
+                    Ok(sources) => open_sources(client, entity, sources, when_full).await,
                     Err(refusal) => Err(refusal),
                 };
-                (filter, qos, opened)
+                (filter, qos, created, opened)
             });
-            let mut opened = Opened {
-                id,
-                filters: Vec::new(),
-                answers: Vec::new(),
-                refusals: Vec::new(),
-                sources: Vec::new(),
-            };
-            for (filter, qos, sources) in join_all(opening).await {
-                opened.filters.push(filter.clone());
-                opened.answers.push(match sources {
+            let mut opened = Opened { id, ..Opened::default() };
+            for (filter, qos, created, sources) in join_all(opening).await {
+                match sources {
                     Ok(sources) => {
                         opened.sources.extend(sources);
-                        SubscriptionAnswer::Granted(qos)
+                        opened.answers.push(SubscriptionAnswer::Granted(qos));
+                        opened.filters.push(filter);
                     }
                     Err(refusal) => {
-                        let cause = refusal.cause;
+                        opened.answers.push(SubscriptionAnswer::Refused(refusal.cause));
+                        opened.failed.extend(created.map(|number| (filter.clone(), number)));
                         opened.refusals.push((filter, refusal));
-                        SubscriptionAnswer::Refused(cause)
                     }
-                });
+                }
             }
             opened
         };
@@ -289,8 +320,11 @@ impl Subscriptions {
     }
 
     fn start(&mut self, mut opened: Opened) -> Opened {
-        for (filter, _) in &opened.refusals {
-            self.active.remove(filter);
+        for (filter, number) in std::mem::take(&mut opened.failed) {
+            if self.active.get(&filter).is_some_and(|active| active.number == number) {
+                self.active.remove(&filter);
+                opened.filters.push(filter);
+            }
         }
         for (key, source) in std::mem::take(&mut opened.sources) {
             let Some(active) = self.of(&key) else { continue };
@@ -395,15 +429,31 @@ impl ActiveSubscription {
     }
 }
 
+impl NewSources {
+    fn new(key: SourceKey, scopes: &[Path], beginning: &Beginning) -> NewSources {
+        NewSources { key, scopes: scopes.iter().map(|scope| (scope.clone(), beginning.clone())).collect() }
+    }
+}
+
+/// Counts the watches on these scopes against the limit of the entity.
+fn take_permits(
+    cluster: &Cluster,
+    entity: &Entity,
+    scopes: &[Path],
+) -> Result<Arc<[FairPermit]>, MessageRefusal> {
+    let permits: Result<_, _> = scopes.iter().map(|scope| cluster.guard.take_watch(entity, scope)).collect();
+    permits.map_err(|full| MessageRefusal::new(RefusalCause::Quota, full.info))
+}
+
 async fn open_sources(
     client: &Client,
     entity: &Entity,
     NewSources { key, scopes }: NewSources,
+    when_full: WhenFull,
 ) -> Result<Vec<(SourceKey, Source)>, MessageRefusal> {
     let opening = scopes
         .into_iter()
-        .map(|(scope, beginning)| Source::open(client.clone(), scope, entity.clone(), beginning));
-    let sources = try_join_all(opening).await;
-    let sources = sources.map_err(|why| MessageRefusal::new(RefusalCause::Other, why))?;
+        .map(|(scope, beginning)| Source::open(client.clone(), scope, entity.clone(), beginning, when_full));
+    let sources = try_join_all(opening).await?;
     Ok(sources.into_iter().map(|source| (key.clone(), source)).collect())
 }

@@ -5,19 +5,19 @@
 use super::registration::Registration;
 use crate::{
     cluster::Forwarder,
+    guard::CredentialWatch,
     inbound::{ClusterContext, EdgeContext},
 };
 use banyan_binding::{
-    Handler, RequestRates,
-    http::RefusalCounters,
-    identity::{Identity, Peer},
+    Handler,
+    identity::Peer,
     mqtt::{Client, Message, MessageRefusal, RefusalCause, value},
 };
 use banyan_model::{
     Body, Method, Path, Refusal, Representation, RequestPrimitive, ResourceType, ResponsePrimitive, Scl,
     StatusCode, Value, primitive::ReferencePoint,
 };
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 use tokio::time::sleep;
 
 /// Pause before the next attempt if the cluster does not say how long.
@@ -29,16 +29,14 @@ const ATTEMPTS_UNREPORTED: u32 = 3;
 /// Number of segments in the path of a container directly below an application or an scl.
 const TOP_CONTAINER_SEGMENTS: usize = 4;
 
+pub(super) const CREDENTIAL_ENDED: &str = "the credential is no longer valid";
 const DELETED: &str = "the client's application was deleted while it was connected";
 
 /// Stores messages in the tree.
 pub(super) struct Writer {
     forwarder: Forwarder,
-    identity: Arc<dyn Identity>,
     scl: Scl,
     point: ReferencePoint,
-    rates: RequestRates,
-    refused: Arc<RefusalCounters>,
 }
 
 /// A client that has logged in, and its address.
@@ -47,6 +45,7 @@ pub(super) struct Sender {
     /// Its client id; empty if it left that to the server.
     pub(super) id: String,
     pub(super) peer: Peer,
+    pub(super) credential: CredentialWatch,
     pub(super) registration: Registration,
 }
 
@@ -65,14 +64,7 @@ pub(super) enum Outcome {
 
 impl Writer {
     pub(super) fn new(forwarder: Forwarder, cluster: &ClusterContext, edge: &EdgeContext) -> Writer {
-        Writer {
-            forwarder,
-            identity: Arc::clone(&cluster.identity),
-            scl: cluster.scl().clone(),
-            point: edge.point,
-            rates: cluster.rates(),
-            refused: Arc::clone(&edge.metrics.refused),
-        }
+        Writer { forwarder, scl: cluster.scl().clone(), point: edge.point }
     }
 
     pub(super) fn scl(&self) -> &Scl {
@@ -89,8 +81,9 @@ impl Writer {
         message: &Message,
         is_again: bool,
     ) -> Outcome {
-        if !self.admit(sender).await {
-            return Outcome::Revoked("the token is no longer valid");
+        self.wait_for_rate_limits(sender).await;
+        if sender.credential.has_ended() {
+            return Outcome::Revoked(CREDENTIAL_ENDED);
         }
         if sender.registration.is_deleted() {
             return Outcome::Revoked(DELETED);
@@ -153,28 +146,11 @@ impl Writer {
         Ok(answer)
     }
 
-    /// Waits until the sender may send another message. Returns false if its token is no longer valid.
-    async fn admit(&self, sender: &Sender) -> bool {
-        let Sender { client, peer, .. } = sender;
-        loop {
-            let by_source = self.rates.by_source(peer, &self.refused);
-            let payer = || self.identity.payer(peer, &client.entity);
-            match by_source.and_then(|()| self.rates.by_entity(&self.scl, payer, &self.refused)) {
-                Ok(()) => break,
-                Err(answer) => sleep(pause(&answer, 0)).await,
-            }
-        }
-        let Some(token) = &client.token else { return true };
-        for attempt in 0.. {
-            match self.identity.resolve(token.clone()).await {
-                Ok(entity) => return entity == client.entity,
-                Err(refusal) if refusal.status == StatusCode::ServiceUnavailable => {
-                    sleep(pause(&refusal.into(), attempt)).await;
-                }
-                Err(_) => return false,
-            }
-        }
-        false
+    /// Waits until the rate limits allow the sender another message or filter, and counts it.
+    pub(super) async fn wait_for_rate_limits(&self, sender: &Sender) {
+        let guard = &self.forwarder.guard;
+        guard.wait_source(sender.peer.address).await;
+        guard.wait_entity(&self.scl, &sender.client.entity).await;
     }
 
     /// Returns true if a message has the value that its container got last.
