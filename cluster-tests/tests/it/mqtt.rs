@@ -17,6 +17,8 @@ use cluster_tests::invariant::instances;
 use cluster_tests::mqtt::{Peer, Publisher, ServerPacket};
 use cluster_tests::oracle::{Answer, Write, gap_at, stored_within};
 use cluster_tests::repeat::value_of;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 use tokio::sync::{Barrier, watch};
 use tokio::time::{sleep, timeout};
 
@@ -226,4 +228,91 @@ async fn talk(
         exchange.acknowledged.push(content);
         *sequence += 1;
     }
+}
+
+#[test]
+fn a_wildcard_session_that_leaves_before_acknowledging_misses_nothing() {
+    alone(Duration::from_secs(120), || async {
+        let cluster = cluster(Config { mqtt: true, ..Config::default() }).await;
+        let address = cluster.mqtt(0);
+        // The applications are spread over all shards.
+        let topics: Vec<String> = (0..20).map(|number| format!("a{number}/v")).collect();
+        let mut retainer = connect_raw(address, "retainer", true).await;
+        for topic in &topics {
+            retainer.write_all(&packet(0x33, &[&text(topic), &[0, 1], b"old"])).await.expect("an edge");
+            assert_eq!(packet_type(&mut retainer).await, 0x40);
+        }
+        // The shards respond in a different order each time.
+        let sessions: Vec<String> = (0..10).map(|number| format!("archive-{number}")).collect();
+        for session in &sessions {
+            let mut stream = connect_raw(address, session, false).await;
+            stream.write_all(&packet(0x82, &[&[0, 1], &text("+/v"), &[1]])).await.expect("an edge");
+            while packet_type(&mut stream).await != 0x90 {}
+        }
+        let mut publisher = Publisher::connect(address, "publisher").await.expect("an edge");
+        for topic in &topics {
+            publisher.publish(topic, topic).await.expect("an edge");
+        }
+        for session in &sessions {
+            let mut peer = Peer::connect(address, session, "+/v").await.expect("an edge");
+            assert!(peer.is_known);
+            let mut missing: HashSet<&String> = topics.iter().collect();
+            while !missing.is_empty() {
+                let Ok(received) = timeout(GAP_MAX, peer.receive()).await else {
+                    panic!("{session} has missed {missing:?}");
+                };
+                if let ServerPacket::Message(content, _) = received.expect("an edge") {
+                    missing.remove(&content);
+                }
+            }
+        }
+    });
+}
+
+#[test]
+fn the_deepest_topic_that_an_edge_accepts_can_be_stored() {
+    alone(Duration::from_secs(120), || async {
+        let cluster = cluster(Config { mqtt: true, ..Config::default() }).await;
+        let mut stream = TcpStream::connect(cluster.mqtt(0)).await.expect("an edge");
+        let connect = packet(0x10, &[&text("MQTT"), &[5, 2, 0, 0, 0], &text("deep")]);
+        stream.write_all(&connect).await.expect("an edge");
+        assert_eq!(packet_type(&mut stream).await, 0x20);
+        for (levels, reason_code) in [(28, 0), (29, 0x90), (31, 0x90)] {
+            let topic = format!("app{}", "/x".repeat(levels));
+            stream.write_all(&packet(0x32, &[&text(&topic), &[0, 1, 0], b"1"])).await.expect("an edge");
+            assert_eq!(read_packet(&mut stream).await.1[..3], [0, 1, reason_code], "{levels} levels");
+        }
+    });
+}
+
+/// Connects with MQTT 3.1.1 and reads the CONNACK.
+async fn connect_raw(address: &str, client_id: &str, is_clean: bool) -> TcpStream {
+    let mut stream = TcpStream::connect(address).await.expect("an edge");
+    let flags = if is_clean { 2 } else { 0 };
+    let connect = packet(0x10, &[&text("MQTT"), &[4, flags, 0, 0], &text(client_id)]);
+    stream.write_all(&connect).await.expect("an edge");
+    assert_eq!(read_packet(&mut stream).await, (0x20, vec![0, 0]));
+    stream
+}
+
+async fn packet_type(stream: &mut TcpStream) -> u8 {
+    read_packet(stream).await.0 & 0xf0
+}
+
+/// Returns the first byte and the body of a packet of less than 128 bytes.
+async fn read_packet(stream: &mut TcpStream) -> (u8, Vec<u8>) {
+    let first = stream.read_u8().await.expect("a packet");
+    let mut body = vec![0; stream.read_u8().await.expect("a length").into()];
+    stream.read_exact(&mut body).await.expect("a body");
+    (first, body)
+}
+
+fn packet(first: u8, parts: &[&[u8]]) -> Vec<u8> {
+    let body = parts.concat();
+    let length = u8::try_from(body.len()).ok().filter(|length| *length < 0x80).expect("a short packet");
+    [&[first, length], body.as_slice()].concat()
+}
+
+fn text(text: &str) -> Vec<u8> {
+    [&[0, u8::try_from(text.len()).expect("a short text")], text.as_bytes()].concat()
 }
