@@ -162,6 +162,8 @@ impl From<Refusal> for MessageRefusal {
                 RefusalCause::Right
             }
             StatusCode::PayloadTooLarge => RefusalCause::Quota,
+            // A message always has content, so only its size can be wrong: the limit of the SCL, or maxByteSize.
+            StatusCode::BadRequest if info.starts_with("content: ") => RefusalCause::Quota,
             _ => RefusalCause::Other,
         };
         MessageRefusal { cause, why: info }

@@ -2,7 +2,7 @@
 
 use super::{Bench, FIVE, THREE, connect, delivery, packet, publish, text};
 use banyan_binding::mqtt::{Delivery, Event, Message, MessageRefusal, QoS, RefusalCause, value};
-use banyan_model::{Body, Entity, Path, StatusCode};
+use banyan_model::{Body, Entity, Path, Refusal, StatusCode};
 use proptest::prelude::*;
 
 /// Returns the properties of a packet, preceded by their length.
@@ -156,4 +156,11 @@ fn a_message_with_too_many_readings_is_rejected() {
     assert_eq!(rejection(csv(10_000)), None);
     assert_eq!(rejection(csv(10_001)), Some(StatusCode::PayloadTooLarge));
     assert_eq!(rejection(format!("{{{}}}", "not JSON ".repeat(2_000))), None, "any other payload is stored");
+}
+
+#[test]
+fn content_above_a_size_limit_of_the_cluster_exceeds_a_quota() {
+    let cause = |attribute, why| MessageRefusal::from(Refusal::attribute(attribute, why)).cause;
+    assert_eq!(cause("content", "larger than maxByteSize"), RefusalCause::Quota);
+    assert_eq!(cause("contentType", "must not contain control characters"), RefusalCause::Other);
 }
