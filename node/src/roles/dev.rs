@@ -267,6 +267,8 @@ async fn serve(arguments: &Arguments, folder: &Path, stop: impl Future<Output = 
     };
     let (people, password) = provision::people(folder)?;
     let edge = bind_edge(arguments, edge_config(arguments, &addresses, people)).await;
+    // Kept data has the authorities of its first start.
+    let edge = edge.map(|edge| edge.with_authorities(arguments.authorities.clone()));
     let edge = edge.map_err(|error| match error {
         banyan_edge::StartError::Listen { address, .. } if is_in_use(&error) => {
             let option = match address {

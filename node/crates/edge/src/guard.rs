@@ -1,10 +1,9 @@
 //! The checks that every listener applies to its clients (docs/decisions/0083).
 //!
 //! An edge has one [`Guard`], so a client gets each limit once, whichever protocols it uses. In reading order: `rates`
-//! limits requests per second, `identity` has the current credentials, `reload` follows their file,
-//! `removed_devices` withholds those of removed devices, `token_watches` notices
-//! when a token of the cluster ends, `pools` shares out streams, polls, listings and watches, and `pages` checks Host and
-//! Origin.
+//! limits requests per second, `identity` has the current credentials, `reload` follows their file, `removed_devices`
+//! withholds those of removed devices, `token_watches` notices when a token of the cluster ends, `pools` shares out streams,
+//! polls, listings and watches, and `pages` checks Host and Origin.
 
 #![allow(dead_code, reason = "some listeners do not call the guard yet")]
 
@@ -51,12 +50,19 @@ pub(crate) struct Guard {
     tokens: Option<Arc<TokenWatches>>,
     rates: RequestRates,
     pools: Pools,
+    /// Names of this edge that the cluster's `authorities` may lack.
+    authorities: Vec<String>,
     client: Client,
     metrics: Arc<Metrics>,
 }
 
 impl Guard {
-    pub(crate) fn new(config: Arc<Config>, client: Client, metrics: Arc<Metrics>) -> Guard {
+    pub(crate) fn new(
+        config: Arc<Config>,
+        authorities: Vec<String>,
+        client: Client,
+        metrics: Arc<Metrics>,
+    ) -> Guard {
         let tokens = (config.tokens && !config.open)
             .then(|| TokenWatches::new(Tokens::new(client.clone(), millis(config.request_timeout_ms))));
         let rates = RequestRates::new(PerSecond {
@@ -71,6 +77,7 @@ impl Guard {
             tokens,
             rates,
             pools: Pools::new(&config),
+            authorities,
             config,
             client,
             metrics,

@@ -59,6 +59,7 @@ pub struct Edge {
     operator: Operator,
     stopped: CancellationToken,
     uplink: Option<Arc<dyn Uplink>>,
+    authorities: Vec<String>,
     metrics: Arc<Metrics>,
 }
 
@@ -105,13 +106,29 @@ impl Edge {
             inbound.iter().flat_map(|listeners| listeners.datagram_addresses()).chain(coap_addresses);
         let addresses =
             ports.map(|port: &Port| (port.setting, port.address)).chain(datagram_addresses).collect();
-        Ok(Edge { config, validated, addresses, inbound, operator, stopped, uplink: None, metrics })
+        Ok(Edge {
+            config,
+            validated,
+            addresses,
+            inbound,
+            operator,
+            stopped,
+            uplink: None,
+            authorities: Vec::new(),
+            metrics,
+        })
     }
 
     /// Sends all requests to the authorities that the uplink covers through it.
     #[must_use]
     pub fn with_uplink(self, uplink: Arc<dyn Uplink>) -> Edge {
         Edge { uplink: Some(uplink), ..self }
+    }
+
+    /// Accepts the hosts of these authorities (`host[:port]`) in open mode, in addition to those of the cluster.
+    #[must_use]
+    pub fn with_authorities(self, authorities: Vec<String>) -> Edge {
+        Edge { authorities, ..self }
     }
 
     /// Returns the addresses of its listeners.
@@ -165,7 +182,9 @@ impl Edge {
     /// Starts all tasks. Must be called in a runtime.
     fn start(self) -> Result<EdgeTasks, StartError> {
         let addresses = self.addresses();
-        let Edge { config, validated, mut inbound, mut operator, stopped, uplink, metrics, .. } = self;
+        let Edge {
+            config, validated, mut inbound, mut operator, stopped, uplink, authorities, metrics, ..
+        } = self;
         if config.open {
             warn!("OPEN MODE: every client is believed to be whoever it says it is");
         }
@@ -180,7 +199,12 @@ impl Edge {
             Registrations::new(config.mid.ival_policy(), client.clone(), Arc::clone(&metrics));
         let config = Arc::new(config);
         let edge = EdgeContext {
-            guard: Arc::new(Guard::new(Arc::clone(&config), client.clone(), Arc::clone(&metrics))),
+            guard: Arc::new(Guard::new(
+                Arc::clone(&config),
+                authorities,
+                client.clone(),
+                Arc::clone(&metrics),
+            )),
             config,
             client,
             metrics,
@@ -290,7 +314,7 @@ async fn let_requests_in(startup: Startup) {
         timeout,
         guard: Arc::clone(guard),
         polls: Polls::new(config, edge.stop.clone(), Arc::clone(guard)),
-        listings: Listings::new(config.limits.listings_max, timeout),
+        listings: Listings::new(timeout),
         live: LiveStreams::new(edge.stop.clone(), metrics.live_streams.clone()),
         metrics: Arc::clone(metrics),
         registrations: config.mid.listens().then(|| Arc::clone(&edge.registrations)),

@@ -5,20 +5,17 @@
 //! answer is there. If the client disconnects, the request stays stored and is still carried out. A client that has ended
 //! its sending side may be gone: its connection is held for [`PATIENCE`] only.
 //!
-//! Limits: at most [`HOLD_MS_MAX`] of the delay count; at most [`HELD_MAX`] requests are held at once, and further ones
-//! are refused and not stored.
+//! Limits: at most [`HOLD_MS_MAX`] of the delay count; at most [`HELD_MAX`] requests are held at once, of which one
+//! requestingEntity gets only a share. Further ones are rejected and not stored.
 
 use super::sending_ended;
-use crate::{Handler, handler::Exchange, request::identity::Peer};
+use crate::{FairPool, Handler, handler::Exchange, request::identity::Peer};
 use banyan_model::{
     Refusal, RequestPrimitive, ResponsePrimitive, StatusCode, Timestamp, primitive::Correlation, saf::Trpdt,
 };
 use banyan_program::clock;
 use std::{pin::pin, time::Duration};
-use tokio::{
-    sync::Semaphore,
-    time::{Instant, sleep},
-};
+use tokio::time::{Instant, sleep};
 
 const HELD_MAX: usize = 1_024;
 /// Limit of the delay: ten minutes.
@@ -32,11 +29,11 @@ const ASK_MAX: Duration = Duration::from_millis(500);
 
 /// Limits the number of held requests.
 #[derive(Debug)]
-pub(super) struct HeldConnections(Semaphore);
+pub(super) struct HeldConnections(FairPool);
 
 impl Default for HeldConnections {
     fn default() -> HeldConnections {
-        HeldConnections(Semaphore::new(HELD_MAX))
+        HeldConnections(FairPool::new(HELD_MAX))
     }
 }
 
@@ -49,7 +46,7 @@ impl HeldConnections {
         delay: Trpdt,
         peer: &Peer,
     ) -> Exchange {
-        let Ok(_permit) = self.0.try_acquire() else {
+        let Some(_permit) = self.0.take(&request.requesting_entity.0, 1) else {
             let why = "X-etsi-trpdt: too many connections are held; send it with a X-etsi-correlationID";
             return ResponsePrimitive::from(Refusal::new(StatusCode::ServiceUnavailable, why)).into();
         };

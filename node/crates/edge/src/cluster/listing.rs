@@ -11,24 +11,17 @@ use banyan_binding::{
 };
 use banyan_client::Client;
 use banyan_model::{
-    Body, RequestPrimitive, ResponsePrimitive, StatusCode, Value,
+    Body, RequestPrimitive, StatusCode, Value,
     primitive::{ListPlace, Listing},
 };
 use futures_util::stream;
-use std::{sync::Arc, time::Duration};
-use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore},
-    time::Instant,
-};
+use std::time::Duration;
+use tokio::time::Instant;
 use tracing::warn;
-
-/// Retry-After for a listing above the limit, in milliseconds.
-const RETRY_AFTER_MS: u32 = 1_000;
 
 /// The long listings of this edge.
 #[derive(Clone)]
 pub(crate) struct Listings {
-    permits: Arc<Semaphore>,
     /// Time limit for a page.
     timeout: Duration,
 }
@@ -43,15 +36,8 @@ struct OpenListing {
 }
 
 impl Listings {
-    pub(crate) fn new(listings_max: usize, timeout: Duration) -> Listings {
-        let permits = Arc::new(Semaphore::new(listings_max.min(Semaphore::MAX_PERMITS)));
-        Listings { permits, timeout }
-    }
-
-    /// Returns the permit for a listing with several pages; `None` if there are too many.
-    #[allow(dead_code, reason = "readings move to the guard")]
-    pub(super) fn permit(&self) -> Option<OwnedSemaphorePermit> {
-        Arc::clone(&self.permits).try_acquire_owned().ok()
+    pub(crate) fn new(timeout: Duration) -> Listings {
+        Listings { timeout }
     }
 
     /// Returns the pages after the first one of `request`.
@@ -66,16 +52,6 @@ impl Listings {
         let timeout = self.timeout;
         let listing = OpenListing { client, request, next: Some(next), timeout, _permit: permit };
         Pages::new(stream::try_unfold(listing, OpenListing::step))
-    }
-}
-
-/// Returns the answer for a listing above the limit.
-#[allow(dead_code, reason = "readings move to the guard")]
-pub(crate) fn full() -> ResponsePrimitive {
-    ResponsePrimitive {
-        info: "too many long listings at once".to_owned(),
-        retry_after_ms: Some(RETRY_AFTER_MS),
-        ..ResponsePrimitive::status(StatusCode::ServiceUnavailable)
     }
 }
 

@@ -38,6 +38,9 @@ impl Guard {
         if !self.config.open || peer.secure || is_local(host) {
             return Ok(());
         }
+        if self.authorities.iter().any(|own| host_of(own).eq_ignore_ascii_case(host)) {
+            return Ok(());
+        }
         let map = self.client.map();
         let map = map.borrow();
         let authorities = map.as_ref().map_or(&[][..], |map| &map.scl.authorities);

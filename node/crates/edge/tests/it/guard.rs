@@ -303,9 +303,6 @@ async fn the_listener_settings_are_the_ports_that_an_edge_binds() {
     config.mid.device_ca = Some(factory.path("ca.pem"));
     let edge = Edge::bind(config).await.expect("free ports");
     let mut bound: Vec<&str> = edge.listeners().map(|(setting, _)| setting).collect();
-    // The socket for STUN does not report its address.
-    bound.push("devices.listen_udp");
     bound.sort_unstable();
-    bound.dedup();
     assert_eq!(bound, settings);
 }
