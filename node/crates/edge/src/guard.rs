@@ -5,8 +5,6 @@
 //! withholds those of removed devices, `token_watches` notices when a token of the cluster ends, `pools` shares out streams,
 //! polls, listings and watches, and `pages` checks Host and Origin.
 
-#![allow(dead_code, reason = "some listeners do not call the guard yet")]
-
 mod identity;
 mod pages;
 mod pools;

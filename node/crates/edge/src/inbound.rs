@@ -20,7 +20,7 @@ use crate::{
     outbound::{Outbound, Sender},
 };
 use banyan_binding::{
-    Acceptor, Budget, RequestRates,
+    Acceptor, Budget,
     http::{
         self as binding, Binding, Channel, Client, RefusalCounters, Relay, Server, ServerConfig, Service,
     },
@@ -265,12 +265,6 @@ impl ClusterContext {
     /// Returns the limit for bodies in memory, which holds for all protocols together.
     pub(crate) fn budget(&self) -> Budget {
         self.first.budget().clone()
-    }
-
-    /// Returns the limits of requests per second for another protocol.
-    #[allow(dead_code, reason = "MQTT moves to the guard")]
-    pub(crate) fn rates(&self) -> RequestRates {
-        self.forwarder.guard.rates()
     }
 
     /// Returns a binding for requesters who are identified in this way.

@@ -165,6 +165,24 @@ async fn a_bootstrap_makes_the_key_that_both_ends_exported() {
 }
 
 #[tokio::test]
+async fn bootstraps_count_against_the_rate_limits() {
+    let factory = factory();
+    for rates in [(1, 0), (0, 1)] {
+        let (_node, edge) = edge(&factory, |config| {
+            (config.limits.source_requests_per_second, config.limits.identity_requests_per_second) = rates;
+        })
+        .await;
+        let mut device =
+            Channel::open(edge.addresses.mid_bootstrap, client(&factory, "device")).await.unwrap();
+        let mut statuses = Vec::new();
+        for _ in 0..20 {
+            statuses.push(device.status("POST /m2m/bootstrap HTTP/1.1", "").await);
+        }
+        assert!(statuses[0] == 200 && statuses.contains(&429), "{rates:?}: {statuses:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_refused_bootstrap_leaves_no_key() {
     let factory = factory();
     let (node, edge) = edge(&factory, |_| {}).await;

@@ -13,7 +13,7 @@ use banyan_binding::{
 };
 use banyan_client::Client;
 use banyan_codec::{Format, encode_message, error_info};
-use banyan_model::{Method, Refusal, ResponsePrimitive, StatusCode, Uri, value::Struct};
+use banyan_model::{Entity, Method, Path, Refusal, ResponsePrimitive, StatusCode, Uri, value::Struct};
 use http::{HeaderMap, HeaderValue, Request, header};
 use hyper::body::Incoming;
 use std::{collections::HashMap, net::IpAddr, sync::Arc, time::Duration};
@@ -31,7 +31,7 @@ pub(super) struct BootstrapDoor {
 impl Service for BootstrapDoor {
     async fn call(&self, request: Request<Incoming>, peer: &Peer) -> Response {
         let head = Head::of(&request);
-        if let Err(rejection) = self.guard.count_source(peer.address) {
+        if let Err(rejection) = count(&self.guard, &self.client, peer) {
             return head.over_rate(rejection);
         }
         let answer = match (request.uri().path(), &peer.session) {
@@ -68,7 +68,7 @@ impl Service for MidDoor {
         let refuse = |status, why: &str| head.write(Err(Box::new(Refusal::new(status, why).into())));
         let scl = match &peer.session {
             Some(session) if is_connection => {
-                if let Err(rejection) = self.guard.count_source(peer.address) {
+                if let Err(rejection) = count(&self.guard, &self.client, peer) {
                     return head.over_rate(rejection);
                 }
                 let client = &self.client;
@@ -98,6 +98,19 @@ impl Service for MidDoor {
         }
         self.binding.call(request, peer).await
     }
+}
+
+/// Counts a request that creates a key, which does not pass through the binding. A node without an sclId is an identity of
+/// its own.
+fn count(guard: &Guard, client: &Client, peer: &Peer) -> Result<(), Box<ResponsePrimitive>> {
+    guard.count_source(peer.address)?;
+    let map = client.map().borrow().clone();
+    let (Some(map), Some(session)) = (map, &peer.session) else { return Ok(()) };
+    let entity = match session.scl() {
+        Some(id) => map.scl.address(&Path::scl_base().child("scls").child(id)),
+        None => format!("urn:banyan:node:{}", session.node),
+    };
+    guard.count_entity(&map.scl, &Entity(entity))
 }
 
 struct Head {

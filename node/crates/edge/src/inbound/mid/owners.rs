@@ -25,14 +25,10 @@ impl Owners for DeviceCertificates {
         let epoch = self.sessions.epoch();
         let node = node(&self.nodes, leaf)?;
         let key = KeyRef::Certificate(certificate::sha256(leaf));
-        // The age limit of sessions applies instead.
-        let owner = Owner {
-            node,
-            scl: None,
-            key,
-            expires: Timestamp(now().0.saturating_add(YEAR_MS)),
-            identity: None,
-        };
+        let not_after = certificate::expires(leaf).map_err(|failure| failure.to_string())?;
+        // Usually the age limit of sessions ends the session earlier.
+        let expires = Timestamp(not_after.saturating_mul(1_000).min(now().0.saturating_add(YEAR_MS)));
+        let owner = Owner { node, scl: None, key, expires, identity: None };
         self.sessions.open(owner, epoch).ok_or_else(|| "something was closed meanwhile".to_owned())
     }
 }
