@@ -25,7 +25,8 @@ use http::{HeaderMap, HeaderValue, StatusCode, Uri, header, request::Parts};
 use lru::LruCache;
 use parking_lot::Mutex;
 use std::{
-    collections::HashMap,
+    cmp::Reverse,
+    collections::{HashMap, HashSet},
     net::SocketAddr,
     num::NonZeroUsize,
     time::{Duration, Instant},
@@ -114,12 +115,7 @@ impl OpenSessions {
     /// Keeps a session for the next message. Returns false if there are too many.
     fn put(&mut self, open: OpenSession) -> bool {
         if self.by_number.len() >= SESSIONS_MAX {
-            let is_silent = |(_, open): &(&u64, &OpenSession)| open.last_used.elapsed() >= SILENCE;
-            let silent: Vec<u64> =
-                self.by_number.iter().filter(is_silent).map(|(number, _)| *number).collect();
-            for number in silent {
-                self.remove(number);
-            }
+            self.make_room();
         }
         if self.by_number.len() >= SESSIONS_MAX {
             return false;
@@ -127,6 +123,31 @@ impl OpenSessions {
         self.connections.insert(open.connection, open.number);
         self.by_number.insert(open.number, open);
         true
+    }
+
+    /// Removes the silent sessions, all but the newest of each device, and the older half of those without a login. So neither
+    /// one device nor a client without a password can use up the limit. A device can repeat its login in a new session.
+    fn make_room(&mut self) {
+        let mut sessions: Vec<&OpenSession> = self.by_number.values().collect();
+        sessions.sort_unstable_by_key(|open| Reverse(open.last_used));
+        let mut anonymous_left = sessions.iter().filter(|open| open.authenticated.is_none()).count() / 2;
+        let mut devices = HashSet::new();
+        let mut evicted = Vec::new();
+        for open in sessions {
+            let stays = if open.authenticated.is_some() {
+                devices.insert(&open.device)
+            } else {
+                let stays = anonymous_left > 0;
+                anonymous_left = anonymous_left.saturating_sub(1);
+                stays
+            };
+            if !stays || open.last_used.elapsed() >= SILENCE {
+                evicted.push(open.number);
+            }
+        }
+        for number in evicted {
+            self.remove(number);
+        }
     }
 }
 
@@ -407,5 +428,56 @@ impl Devices {
             headers.insert(HMAC, hmac);
         }
         response
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{super::login::Proof, *};
+    use banyan_management::login::Nonces;
+
+    /// Returns a session in which this device has logged in, or nobody has.
+    fn session(number: u64, device: Option<&str>) -> OpenSession {
+        let message = "<SyncML><SyncHdr><VerProto>DM/1.2</VerProto><MsgID>1</MsgID><Source><LocURI>a</LocURI></Source>\
+            </SyncHdr><SyncBody><Final/></SyncBody></SyncML>";
+        let request =
+            Request::read("application/vnd.syncml.dm+xml", None, message.as_bytes()).expect("a message");
+        let account = dm::Account {
+            device_secret: String::new(),
+            server_id: SERVER_ID.to_owned(),
+            server_password: String::new(),
+            next_nonce: String::new(),
+            weakest: Scheme::Md5,
+        };
+        let path = Path::scl_base().child("scls").child(device.unwrap_or("unknown"));
+        let authenticated =
+            Authenticated { device: path.clone(), proof: Proof::Open, is_new_password: false };
+        OpenSession {
+            number,
+            connection: SocketAddr::from(([192, 0, 2, 1], 1)),
+            session: Session::begin(account, request, &Nonces::new(&[0; 32]), 0).0,
+            user: "a".to_owned(),
+            device: path,
+            passwords: Vec::new(),
+            authenticated: device.map(|_| authenticated),
+            is_refused: false,
+            is_repeated: false,
+            work: None,
+            early_reports: Vec::new(),
+            trace: Trace::default(),
+            last_used: Instant::now(),
+        }
+    }
+
+    #[test]
+    fn one_client_cannot_use_up_the_sessions() {
+        for client in [None, Some("busy")] {
+            let mut sessions = OpenSessions::default();
+            assert!(sessions.put(session(0, Some("other"))));
+            for number in 1..=SESSIONS_MAX as u64 {
+                assert!(sessions.put(session(number, client)), "{client:?} {number}");
+            }
+            assert!(sessions.by_number.len() < SESSIONS_MAX && sessions.by_number.contains_key(&0));
+        }
     }
 }
