@@ -158,7 +158,8 @@ impl Client {
         }
     }
 
-    /// Fetches the remaining blocks of a response or a notification.
+    /// Fetches the remaining blocks of a response or a notification. If their ETag differs from that of the first block,
+    /// the transfer starts again (RFC 7959 2.4).
     ///
     /// # Errors
     /// As for [`Client::send`].
@@ -174,6 +175,12 @@ impl Client {
             let response = self.exchange(next).await?;
             if !response.code.is_success() {
                 return Ok(response);
+            }
+            if payload.is_empty() {
+                first = response.clone();
+            } else if response.value(option::ETAG) != first.value(option::ETAG) {
+                payload.clear();
+                continue;
             }
             payload.extend_from_slice(&response.payload);
             last = Block::of(&response, option::BLOCK2);
