@@ -1,0 +1,240 @@
+//! An MQTT 5 client with QoS 1, over TCP or WebSocket. It rejects malformed packets as strictly as Mosquitto does.
+
+use std::collections::VecDeque;
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use super::transport::Stream;
+use super::{Endpoint, Failure, Login, Reason, Target, Value, shortened, websocket};
+
+const CONNECT: u8 = 0x10;
+const CONNACK: u8 = 0x20;
+const PUBLISH: u8 = 0x30;
+const PUBACK: u8 = 0x40;
+const SUBSCRIBE: u8 = 0x82;
+const SUBACK: u8 = 0x90;
+const DISCONNECT: u8 = 0xe0;
+const QOS_1: u8 = 2;
+const CONTENT_TYPE: u8 = 3;
+
+pub(super) struct Mqtt {
+    endpoint: Endpoint,
+    stream: Box<dyn Stream>,
+    /// Received bytes of incomplete WebSocket frames.
+    frames: Vec<u8>,
+    /// Received bytes of incomplete packets.
+    input: Vec<u8>,
+    id: u16,
+    /// Messages that the test has not taken yet.
+    messages: VecDeque<Vec<u8>>,
+}
+
+impl Mqtt {
+    pub(super) async fn connect(endpoint: Endpoint) -> Result<Mqtt, Failure> {
+        let mut stream = endpoint.open_stream().await?;
+        if endpoint.column.is_websocket() {
+            websocket::handshake(&mut stream, &endpoint).await?;
+        }
+        let (user, password) = match &endpoint.login {
+            Login::Token(token) => ("token", token),
+            Login::Password { user, password } => (user.as_str(), password),
+            login => unreachable!("MQTT has no {login:?}"),
+        };
+        let client_id = format!("{:x}", rand::random::<u64>());
+        // Version 5; user, password and clean start; no keep-alive; no properties.
+        let body =
+            [text("MQTT"), vec![5, 0xc2, 0, 0, 0], text(&client_id), text(user), text(password)].concat();
+        let mut mqtt = Mqtt {
+            endpoint,
+            stream,
+            frames: Vec::new(),
+            input: Vec::new(),
+            id: 0,
+            messages: VecDeque::new(),
+        };
+        let response = mqtt.exchange(CONNECT, &body, CONNACK).await?;
+        check("CONNACK", response.get(1), &response)?;
+        Ok(mqtt)
+    }
+
+    pub(super) async fn publish(&mut self, target: &Target, value: &Value) -> Result<(), Failure> {
+        let mut properties = Vec::new();
+        if value.media_type.len() <= u16::MAX.into() && is_valid_text(&value.media_type) {
+            properties = [vec![CONTENT_TYPE], text(&value.media_type)].concat();
+        }
+        let head = [self.topic(target), self.next_id(), variable_integer(properties.len()), properties];
+        let body = [&head.concat()[..], &value.bytes].concat();
+        let response = self.exchange(PUBLISH | QOS_1, &body, PUBACK).await?;
+        check("PUBACK", response.get(2).or(Some(&0)), &response[2..])
+    }
+
+    pub(super) async fn subscribe(&mut self, target: &Target) -> Result<(), Failure> {
+        let body = [self.next_id(), vec![0], self.topic(target), vec![1]].concat();
+        let response = self.exchange(SUBSCRIBE, &body, SUBACK).await?;
+        check("SUBACK", response.last(), &response[2..])
+    }
+
+    pub(super) async fn next(&mut self) -> Result<Vec<u8>, Failure> {
+        loop {
+            if let Some(message) = self.messages.pop_front() {
+                return Ok(message);
+            }
+            if let Some((kind, body)) = self.receive().await? {
+                return Err(Failure::malformed(&format!("unexpected packet {kind:#x}"), &body));
+            }
+        }
+    }
+
+    fn topic(&self, target: &Target) -> Vec<u8> {
+        let prefix = if self.endpoint.is_open {
+            format!("{}/", target.owner_name())
+        } else if target.owner == self.endpoint.entity {
+            String::new()
+        } else {
+            format!("$apps/{}/", target.owner_name())
+        };
+        text(&(prefix + &target.name))
+    }
+
+    fn next_id(&mut self) -> Vec<u8> {
+        self.id += 1;
+        self.id.to_be_bytes().to_vec()
+    }
+
+    /// Sends a packet and returns the body of its acknowledgement.
+    async fn exchange(&mut self, first: u8, body: &[u8], expected: u8) -> Result<Vec<u8>, Failure> {
+        self.send(first, body).await?;
+        loop {
+            match self.receive().await? {
+                Some((kind, body)) if kind == expected && body.len() >= 2 => return Ok(body),
+                Some((kind, body)) => return Err(Failure::malformed(&format!("packet {kind:#x}"), &body)),
+                None => {}
+            }
+        }
+    }
+
+    async fn send(&mut self, first: u8, body: &[u8]) -> Result<(), Failure> {
+        let mut packet = [&[first], &variable_integer(body.len())[..], body].concat();
+        if self.endpoint.column.is_websocket() {
+            packet = websocket::frame(&packet);
+        }
+        self.stream.write_all(&packet).await?;
+        Ok(self.stream.flush().await?)
+    }
+
+    /// Waits for a packet. Returns `None` for a message, which is acknowledged and queued.
+    async fn receive(&mut self) -> Result<Option<(u8, Vec<u8>)>, Failure> {
+        let (first, body) = loop {
+            if let Some(packet) = take_packet(&mut self.input) {
+                break packet;
+            }
+            if let Some(payload) = websocket::take_payload(&mut self.frames)? {
+                self.input.extend(payload);
+                continue;
+            }
+            let buffer = if self.endpoint.column.is_websocket() { &mut self.frames } else { &mut self.input };
+            buffer.reserve(4_096);
+            if self.stream.read_buf(buffer).await? == 0 {
+                return Err(Failure::new(Reason::Closed, "the connection ended"));
+            }
+        };
+        if first == DISCONNECT {
+            let failure = check("DISCONNECT", body.first(), &body).err();
+            let failure = failure.filter(|failure| failure.reason != Reason::Other);
+            return Err(
+                failure.unwrap_or_else(|| Failure::new(Reason::Closed, format!("DISCONNECT {body:x?}")))
+            );
+        }
+        if first & 0xf0 != PUBLISH {
+            return Ok(Some((first, body)));
+        }
+        let message = parse_publish(first, &body);
+        let (id, payload) = message.ok_or_else(|| Failure::malformed("a malformed PUBLISH", &body))?;
+        self.messages.push_back(payload.to_vec());
+        if !id.is_empty() {
+            self.send(PUBACK, id).await?;
+        }
+        Ok(None)
+    }
+}
+
+/// Classifies a reason code (MQTT 5, 2.4).
+fn check(packet: &str, code: Option<&u8>, body: &[u8]) -> Result<(), Failure> {
+    let code = *code.ok_or_else(|| Failure::new(Reason::Closed, format!("{packet} without a reason")))?;
+    let reason = match code {
+        ..0x80 => return Ok(()),
+        0x86 | 0x87 => Reason::Denied,
+        0x83 | 0x90 | 0x99 => Reason::Invalid,
+        0x95 => Reason::TooLarge,
+        0x96 | 0x9f => Reason::Throttled,
+        0x89 | 0x97 => Reason::Busy,
+        _ => Reason::Other,
+    };
+    Err(Failure::new(reason, format!("{packet} {code:#x} {}", shortened(body))))
+}
+
+/// Returns the packet identifier and the payload of a well-formed PUBLISH (MQTT 5, 3.3).
+fn parse_publish(first: u8, mut body: &[u8]) -> Option<(&[u8], &[u8])> {
+    take_text(&mut body).filter(|topic| !topic.is_empty() && !topic.contains(['+', '#']))?;
+    let id = body.split_off(..if first & 6 == 0 { 0 } else { 2 })?;
+    let length = take_variable_integer(&mut body)?;
+    let mut properties = body.split_off(..length)?;
+    while let Some(property) = properties.split_off_first() {
+        let is_valid = match property {
+            // The payload format indicator: 1 promises UTF-8.
+            0x01 => *properties.split_off_first()? == 0 || str::from_utf8(body).is_ok(),
+            0x02 => properties.split_off(..4).is_some(),
+            0x03 | 0x08 => take_text(&mut properties).is_some(),
+            0x09 => take_bytes(&mut properties).is_some(),
+            0x0b => take_variable_integer(&mut properties).is_some(),
+            0x26 => take_text(&mut properties).and(take_text(&mut properties)).is_some(),
+            _ => false,
+        };
+        if !is_valid {
+            return None;
+        }
+    }
+    Some((id, body))
+}
+
+/// Returns true for a string without control characters and noncharacters (MQTT 5, 1.5.4).
+fn is_valid_text(text: &str) -> bool {
+    let is_noncharacter = |c: char| matches!(c, '\u{fdd0}'..='\u{fdef}') || u32::from(c) & 0xfffe == 0xfffe;
+    !text.contains(|c: char| c.is_control() || is_noncharacter(c))
+}
+
+fn take_packet(input: &mut Vec<u8>) -> Option<(u8, Vec<u8>)> {
+    let (&first, mut rest) = input.split_first()?;
+    let length = take_variable_integer(&mut rest)?;
+    let body = rest.split_off(..length)?.to_vec();
+    *input = rest.to_vec();
+    Some((first, body))
+}
+
+fn take_text<'a>(input: &mut &'a [u8]) -> Option<&'a str> {
+    str::from_utf8(take_bytes(input)?).ok().filter(|text| is_valid_text(text))
+}
+
+fn take_bytes<'a>(input: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let length = u16::from_be_bytes(input.split_off(..2)?.try_into().ok()?);
+    input.split_off(..usize::from(length))
+}
+
+fn take_variable_integer(input: &mut &[u8]) -> Option<usize> {
+    let length = 1 + input.iter().take(4).position(|byte| byte & 0x80 == 0)?;
+    Some(input.split_off(..length)?.iter().rev().fold(0, |value, byte| value << 7 | usize::from(byte & 0x7f)))
+}
+
+fn variable_integer(mut value: usize) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    while value >= 0x80 {
+        bytes.push(value as u8 | 0x80);
+        value >>= 7;
+    }
+    bytes.push(value as u8);
+    bytes
+}
+
+fn text(text: &str) -> Vec<u8> {
+    [&u16::try_from(text.len()).expect("a short text").to_be_bytes(), text.as_bytes()].concat()
+}

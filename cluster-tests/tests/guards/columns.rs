@@ -1,0 +1,156 @@
+//! The columns of the matrix: each listener, with each way in which a client uses it.
+
+use std::fmt;
+
+use Transport::{Dtls, Tcp, Tls, TlsCertificate, TlsPsk, Udp};
+use Way::*;
+
+/// The program that has a listener.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Role {
+    Edge,
+    Gateway,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Transport {
+    Tcp,
+    Tls,
+    TlsPsk,
+    TlsCertificate,
+    Udp,
+    Dtls,
+}
+
+/// A way to write, read or subscribe.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Way {
+    Http,
+    Readings,
+    Events,
+    LongPoll,
+    OneM2m,
+    OneM2mPoll,
+    MqttPublish,
+    MqttSubscribe,
+    WebSocketPublish,
+    WebSocketSubscribe,
+    Coap,
+    CoapObserve,
+    CoapOneM2m,
+    LwM2m,
+    Tr069,
+    OmaDm,
+    Bootstrap,
+    Stun,
+    Admin,
+}
+
+const WEB: &[Way] = &[Http, Readings, Events, LongPoll, OneM2m, OneM2mPoll];
+const ETSI: &[Way] = &[Http, Readings, Events, LongPoll];
+const MQTT: &[Way] = &[MqttPublish, MqttSubscribe, WebSocketPublish, WebSocketSubscribe];
+const COAP: &[Way] = &[Coap, CoapObserve, CoapOneM2m, LwM2m];
+const GATEWAY_COAP: &[Way] = &[Coap, CoapObserve, LwM2m];
+
+/// Each listener by the name of its setting. A test compares this table with the settings of the programs.
+pub(crate) const LISTENERS: &[(Role, &str, Transport, &[Way])] = &[
+    (Role::Edge, "listen", Tcp, WEB),
+    (Role::Edge, "listen_tls", Tls, WEB),
+    (Role::Edge, "mqtt.listen", Tcp, MQTT),
+    (Role::Edge, "mqtt.listen_tls", Tls, MQTT),
+    (Role::Edge, "coap.listen", Udp, COAP),
+    (Role::Edge, "coap.listen_tcp", Tcp, COAP),
+    (Role::Edge, "coap.listen_dtls", Dtls, COAP),
+    (Role::Edge, "devices.listen", Tcp, &[Tr069, OmaDm]),
+    (Role::Edge, "devices.listen_tls", Tls, &[Tr069, OmaDm]),
+    (Role::Edge, "devices.listen_udp", Udp, &[Stun]),
+    (Role::Edge, "mid.listen_psk", TlsPsk, ETSI),
+    (Role::Edge, "mid.listen_tls", TlsCertificate, ETSI),
+    (Role::Edge, "mid.listen_plain", Tcp, ETSI),
+    (Role::Edge, "mid.listen_bootstrap", TlsCertificate, &[Bootstrap]),
+    (Role::Edge, "admin", Tcp, &[Admin]),
+    (Role::Gateway, "listen", Tcp, ETSI),
+    (Role::Gateway, "coap.listen", Udp, GATEWAY_COAP),
+    (Role::Gateway, "coap.listen_tcp", Tcp, GATEWAY_COAP),
+    (Role::Gateway, "coap.listen_dtls", Dtls, GATEWAY_COAP),
+    (Role::Gateway, "admin", Tcp, &[Admin]),
+];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Column {
+    pub(crate) role: Role,
+    pub(crate) listener: &'static str,
+    pub(crate) transport: Transport,
+    pub(crate) way: Way,
+}
+
+pub(crate) fn columns() -> impl Iterator<Item = Column> {
+    LISTENERS.iter().flat_map(|&(role, listener, transport, ways)| {
+        ways.iter().map(move |&way| Column { role, listener, transport, way })
+    })
+}
+
+impl Column {
+    pub(crate) fn is_gateway(self) -> bool {
+        self.role == Role::Gateway
+    }
+
+    pub(crate) fn is_mid(self) -> bool {
+        self.listener.starts_with("mid.")
+    }
+
+    pub(crate) fn is_mqtt(self) -> bool {
+        MQTT.contains(&self.way)
+    }
+
+    pub(crate) fn is_websocket(self) -> bool {
+        matches!(self.way, WebSocketPublish | WebSocketSubscribe)
+    }
+
+    pub(crate) fn is_coap(self) -> bool {
+        COAP.contains(&self.way)
+    }
+
+    pub(crate) fn is_onem2m(self) -> bool {
+        matches!(self.way, OneM2m | OneM2mPoll | CoapOneM2m)
+    }
+
+    pub(crate) fn is_managed_device(self) -> bool {
+        matches!(self.way, LwM2m | Tr069 | OmaDm)
+    }
+
+    pub(crate) fn is_poll(self) -> bool {
+        matches!(self.way, LongPoll | OneM2mPoll)
+    }
+
+    pub(crate) fn subscribes(self) -> bool {
+        self.is_poll() || matches!(self.way, Events | MqttSubscribe | WebSocketSubscribe | CoapObserve)
+    }
+
+    /// Returns true if a client can request the latest value of a container.
+    pub(crate) fn reads(self) -> bool {
+        matches!(self.way, Http | Readings | OneM2m | Coap | CoapOneM2m)
+    }
+
+    /// Returns true if a client stores values in containers.
+    pub(crate) fn stores(self) -> bool {
+        self.reads() || matches!(self.way, MqttPublish | WebSocketPublish | LwM2m)
+    }
+
+    /// Returns true if the handshake of the transport authenticates the client.
+    pub(crate) fn authenticates_in_handshake(self) -> bool {
+        matches!(self.transport, TlsPsk | TlsCertificate | Dtls)
+    }
+
+    /// Returns true if the source address is the only credential.
+    pub(crate) fn authenticates_by_address(self) -> bool {
+        (self.is_mid() || self.way == LwM2m) && !self.authenticates_in_handshake()
+    }
+}
+
+impl fmt::Display for Column {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let role = if self.is_gateway() { "gateway" } else { "edge" };
+        f.pad(&format!("{role} {} {:?}", self.listener, self.way))
+    }
+}

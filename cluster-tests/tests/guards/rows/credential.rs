@@ -1,0 +1,133 @@
+//! The check that all rows about credentials share: once a credential is invalid, an edge rejects new requests with it
+//! and ends everything that is open.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tokio::time::{sleep, timeout};
+
+use super::working_client;
+use crate::client::{Client, Failure, Reason};
+use crate::columns::Way;
+use crate::matrix::{Cell, Verdict, require};
+use crate::site::{Account, Server, Site};
+use crate::wait::{eventually, patience, within};
+
+/// Time that the other parts of an edge get after it has rejected the first new request.
+const GRACE: Duration = Duration::from_secs(2);
+const SECRET: &str = "stored after the credential became invalid";
+
+/// An account with an open connection, stream, observation, poll or session at one edge.
+pub(super) struct Trial<'a> {
+    site: &'a Site,
+    pub(super) edge: &'a Server,
+    pub(super) account: Account,
+    client: Client,
+}
+
+impl<'a> Trial<'a> {
+    pub(super) async fn open(
+        site: &'a Site,
+        edge: &'a Server,
+        account: Account,
+    ) -> Result<Trial<'a>, Verdict> {
+        let mut client = working_client(site, edge, &account).await?;
+        if matches!(account.column.way, Way::Tr069 | Way::OmaDm) {
+            // A session can be continued. That may end it, so the device starts another one.
+            eventually(async || {
+                client.request(&account.container).await?;
+                client.resume(&account.container).await?;
+                client.request(&account.container).await
+            })
+            .await?;
+        }
+        if account.column.is_poll() {
+            // The next poll has been started. No response tells that it has arrived, so it gets some time.
+            sleep(Duration::from_millis(500)).await;
+        }
+        Ok(Trial { site, edge, account, client })
+    }
+
+    /// Checks the effect of the credential's end.
+    pub(super) async fn verify(mut self) -> Cell {
+        self.rejects_new_requests().await?;
+        let column = self.account.column;
+        if column.way == Way::CoapObserve && !column.authenticates_in_handshake() {
+            self.ends_at_next_value().await
+        } else if column.subscribes() || column.is_mqtt() || column.authenticates_in_handshake() {
+            self.closes().await
+        } else {
+            sleep(GRACE).await;
+            let result = self.client.resume(&self.account.container).await;
+            let is_rejected = result.as_ref().is_err_and(is_end);
+            require(is_rejected, || format!("the open connection or session continues: {result:?}"))
+        }
+    }
+
+    pub(super) async fn rejects_new_requests(&self) -> Cell {
+        let endpoint = self.edge.endpoint(&self.account);
+        eventually(async || match Client::attempt(&endpoint, &self.account.container).await {
+            Err(Failure { reason: Reason::Denied, .. }) => Ok(()),
+            Err(failure) => Err(format!("a new request gets {failure}").into()),
+            Ok(_) => Err("a new request is still accepted".to_owned().into()),
+        })
+        .await
+    }
+
+    /// The edge must close by itself, without a request or a value that prompts it.
+    async fn closes(&mut self) -> Cell {
+        if let Ok(result) = timeout(patience(), self.end()).await {
+            return result;
+        }
+        if self.account.column.subscribes() {
+            self.site.edge().store(&self.account.container, SECRET).await?;
+            timeout(GRACE, self.end()).await.unwrap_or(Ok(()))?;
+        }
+        Err("new requests are rejected, but the open connection, stream or poll stays open".to_owned().into())
+    }
+
+    /// An observation without a session can only be ended by a notification with an error (RFC 7641, 4.2).
+    async fn ends_at_next_value(&mut self) -> Cell {
+        sleep(GRACE).await;
+        self.site.edge().store(&self.account.container, SECRET).await?;
+        let end = within(async { Ok(self.end().await) }).await;
+        end.map_err(|_| "the observer gets neither the value nor a final notification".to_owned())?
+    }
+
+    async fn end(&mut self) -> Cell {
+        loop {
+            match self.client.next().await {
+                Ok(value) => {
+                    require(value != SECRET.as_bytes(), || "new values are still delivered".to_owned())?
+                }
+                Err(failure) if is_end(&failure) => return Ok(()),
+                // A client polls again after an outage.
+                Err(Failure { reason: Reason::Busy, .. }) => sleep(GRACE).await,
+                Err(failure) => return Err(format!("the subscription ends with {failure}").into()),
+            }
+        }
+    }
+}
+
+fn is_end(failure: &Failure) -> bool {
+    matches!(failure.reason, Reason::Denied | Reason::Closed)
+}
+
+/// Runs a check for each of the two edges concurrently. It also gets the other edge.
+pub(super) async fn at_both<'a, T>(
+    [first, second]: [&'a Server; 2],
+    check: impl AsyncFn(&'a Server, &'a Server) -> Result<T, Verdict>,
+) -> Result<Vec<T>, Verdict> {
+    join_all([Box::pin(check(first, second)), Box::pin(check(second, first))]).await.into_iter().collect()
+}
+
+/// Verifies the trials of a row in which one event has ended all credentials.
+pub(super) async fn verify_all<'a>(
+    trials: Vec<Result<Vec<Trial<'a>>, Verdict>>,
+    verify: impl AsyncFn(Trial<'a>) -> Cell,
+) -> Vec<Cell> {
+    let cell = async |trials: Result<Vec<Trial<'a>>, Verdict>| -> Cell {
+        join_all(trials?.into_iter().map(|trial| Box::pin(verify(trial)))).await.into_iter().collect()
+    };
+    join_all(trials.into_iter().map(cell)).await
+}

@@ -1,0 +1,39 @@
+//! Failed logins count towards the limit of their source: that for requests, or that for handshakes if the handshake is
+//! the login.
+
+use super::rate::stays_within_limit;
+use super::{needs_limits, prepare};
+use crate::client::{Client, Failure, Reason};
+use crate::columns::{Column, Transport};
+use crate::matrix::{Cell, exempt};
+use crate::site::{Server, Site};
+use crate::wait::eventually;
+
+pub(super) async fn check(site: &Site, by_requests: &Server, by_handshakes: &Server, column: Column) -> Cell {
+    needs_limits(column)?;
+    exempt(column.authenticates_by_address(), "the credential is a source address in the settings")?;
+    let edge = if column.authenticates_in_handshake() { by_handshakes } else { by_requests };
+    let account = site.account(column).await?;
+    let container = &account.container;
+    prepare(site, &account).await?;
+    eventually(async || Client::attempt(&edge.endpoint(&account), container).await).await?;
+
+    if column.transport == Transport::Dtls {
+        // A wrong key gets silence, as a handshake above the limit does. The limit applies before the key is known, so
+        // the right key measures it.
+        let endpoint = edge.endpoint(&account);
+        return stays_within_limit(async || Ok(Client::connect(&endpoint).await.is_ok())).await;
+    }
+    let wrong = edge.endpoint(&site.with_wrong_secret(&account));
+    let is_denied = async || match Client::attempt(&wrong, container).await {
+        Err(Failure { reason: Reason::Denied, .. }) => Ok(true),
+        Err(Failure { reason: Reason::Throttled | Reason::Busy | Reason::Closed, .. }) => Ok(false),
+        Err(failure) => Err(format!("a wrong secret gets {failure}")),
+        // A poll counts as accepted if its response is late.
+        Ok(_) if column.is_poll() => Ok(false),
+        Ok(_) => Err("a wrong secret is accepted".to_owned()),
+    };
+    let never = || "a wrong secret is never rejected as such".to_owned();
+    eventually(async || is_denied().await?.then_some(()).ok_or_else(never)).await?;
+    stays_within_limit(is_denied).await
+}

@@ -1,0 +1,131 @@
+//! The pools of streams, polls, watches and DTLS sessions. A client that wants more than a pool has is told so, and
+//! leaves room for another identity. Each column has its own processes, since it fills their pools.
+
+use std::time::Duration;
+
+use futures_util::future::select_all;
+use serde_json::json;
+use tokio::sync::Semaphore;
+use tokio::time::{sleep, timeout};
+
+use super::{needs_limits, working_client};
+use crate::client::{Client, Failure, Reason};
+use crate::columns::{Column, Transport, Way};
+use crate::matrix::{Cell, Matrix, Verdict, exempt, for_all_columns, require};
+use crate::site::{Account, Options, Server, Site};
+use crate::wait::{eventually, patience};
+
+/// Less than the service connections that an M2M node may have, since each client on mId opens one.
+const POOL: usize = 5;
+const SITES_MAX: usize = 4;
+
+/// Returns the cells for the limit of each pool, and those for the share of one identity.
+pub(super) async fn rows(matrix: &Matrix) -> (Vec<Cell>, Vec<Cell>) {
+    let sites = Semaphore::new(SITES_MAX);
+    let results = for_all_columns(async |column| {
+        needs_limits(column)?;
+        let is_session = column.transport == Transport::Dtls;
+        exempt(
+            !is_session && column.way == Way::CoapObserve,
+            "an observation is a subscription in the tree",
+        )?;
+        exempt(
+            !is_session && !column.subscribes(),
+            "the client takes nothing from a pool that has a setting",
+        )?;
+        let _permit = sites.acquire().await;
+        // The node's pool is for MQTT. It is larger, so that a stream meets the limit of the edge first.
+        let node_settings =
+            format!("request.observers_max = {}", if column.is_mqtt() { POOL } else { 8 * POOL });
+        let edge_settings =
+            format!("limits.streams_max = {POOL}\nlimits.polls_max = {POOL}\ncoap.sessions_max = {POOL}");
+        let site =
+            Site::start(Options { listed: 2, node_settings, edge_settings, ..Options::default() }).await;
+        let edge = site.edge();
+        let cells = if is_session {
+            sessions(&site, edge, column).await
+        } else {
+            subscriptions(&site, edge, column).await
+        };
+        site.finish(matrix);
+        cells
+    })
+    .await;
+    results
+        .into_iter()
+        .map(|cells| cells.unwrap_or_else(|verdict| (Err(verdict.clone()), Err(verdict))))
+        .unzip()
+}
+
+async fn subscriptions(site: &Site, edge: &Server, column: Column) -> Result<(Cell, Cell), Verdict> {
+    let greedy = site.account(column).await?;
+    let mut clients = vec![working_client(site, edge, &greedy).await?];
+    let limit = match fill(edge, &greedy, &mut clients).await? {
+        Some(Failure { reason: Reason::Busy, .. }) => Ok(()),
+        Some(failure) => {
+            Err(format!("subscription {} with a pool of {POOL} gets {failure}", clients.len() + 1).into())
+        }
+        None => Err(format!("{} subscriptions are accepted with a pool of {POOL}", clients.len()).into()),
+    };
+    let share = working_client(site, edge, &site.account(column).await?).await.map(drop);
+    Ok((limit, share.map_err(|verdict| format!("another identity is locked out: {verdict:?}").into())))
+}
+
+/// Subscribes until the first rejection, and returns it.
+async fn fill(
+    edge: &Server,
+    account: &Account,
+    clients: &mut Vec<Client>,
+) -> Result<Option<Failure>, Verdict> {
+    let mut account = account.clone();
+    for number in 0..POOL {
+        // A channel has room for few polls, so each gets its own. An AE can have only one channel.
+        if account.column.way == Way::LongPoll {
+            account.container.name = format!("c{number}");
+            let container = json!({"container": {"id": account.container.name}});
+            edge.create(&format!("{}/containers", account.container.owner), &container).await?;
+        }
+        let mut client = eventually(async || Client::connect(&edge.endpoint(&account)).await).await?;
+        eventually(async || client.prepare(&account.container).await).await?;
+        if let Err(failure) = client.subscribe(&account.container).await {
+            return Ok(Some(failure));
+        }
+        clients.push(client);
+    }
+    if !account.column.is_poll() || first_end(clients).await.is_none() {
+        return Ok(None);
+    }
+    // The rejection of a poll is its response. The rejected clients poll again, in case the positive control still had
+    // a place in the pool.
+    sleep(Duration::from_secs(1)).await;
+    Ok(first_end(clients).await)
+}
+
+/// A session above the limit ends the one that has been silent longest, but never that of a modest identity.
+async fn sessions(site: &Site, edge: &Server, column: Column) -> Result<(Cell, Cell), Verdict> {
+    let modest = site.account(column).await?;
+    let greedy = site.account(column).await?;
+    let mut established = working_client(site, edge, &modest).await?;
+    let mut clients = Vec::new();
+    for _ in 0..=POOL {
+        clients.push(eventually(async || Client::connect(&edge.endpoint(&greedy)).await).await?);
+    }
+    let end = first_end(&mut clients).await;
+    let is_closed = end.as_ref().is_some_and(|failure| failure.reason == Reason::Closed);
+    let limit = require(is_closed, || format!("no session above the limit of {POOL} is closed: {end:?}"));
+    let share = established.request(&modest.container).await;
+    Ok((
+        limit,
+        share.map_err(|failure| format!("the session of another identity has ended: {failure}").into()),
+    ))
+}
+
+async fn first_end(clients: &mut [Client]) -> Option<Failure> {
+    let end = async |client: &mut Client| loop {
+        if let Err(failure) = client.next().await {
+            return failure;
+        }
+    };
+    let first = select_all(clients.iter_mut().map(|client| Box::pin(end(client))));
+    timeout(patience(), first).await.ok().map(|(failure, ..)| failure)
+}

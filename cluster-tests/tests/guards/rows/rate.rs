@@ -1,0 +1,50 @@
+//! The limits on requests per second of one identity and of one source.
+
+use std::time::Instant;
+
+use super::{needs_limits, prepare};
+use crate::client::{Client, Failure, Reason};
+use crate::columns::Column;
+use crate::matrix::{Cell, require};
+use crate::site::{Server, Site};
+use crate::wait::eventually;
+
+const BURST: f64 = 2.0;
+const REQUESTS: u32 = 10;
+
+/// Starts an edge with a limit of one per second.
+pub(super) async fn start_edge(site: &Site, limit: &str) -> Server {
+    site.start_edge(&format!("limits.{limit} = 1\npoll_timeout_ms = 50")).await
+}
+
+/// The edge may delay a request or reject it with the protocol's code for "try again later".
+pub(super) async fn check(site: &Site, edge: &Server, column: Column) -> Cell {
+    needs_limits(column)?;
+    let account = site.account(column).await?;
+    let container = &account.container;
+    prepare(site, &account).await?;
+    let mut client = eventually(async || Client::connect(&edge.endpoint(&account)).await).await?;
+    eventually(async || client.request(container).await).await?;
+    stays_within_limit(async || match client.request(container).await {
+        Ok(()) => Ok(true),
+        Err(Failure { reason: Reason::Throttled | Reason::Busy, .. }) => Ok(false),
+        Err(failure) => Err(format!("a request above the limit gets {failure}")),
+    })
+    .await?;
+    let recovery = eventually(async || client.request(container).await).await;
+    Ok(recovery.map_err(|failure| format!("after the limit the client keeps getting {failure}"))?)
+}
+
+/// Sends requests as fast as possible; each returns true if it has passed the limit. A slow machine only raises the
+/// number that may pass.
+pub(super) async fn stays_within_limit(mut request: impl AsyncFnMut() -> Result<bool, String>) -> Cell {
+    let start = Instant::now();
+    let mut passed = 0;
+    for _ in 0..REQUESTS {
+        passed += u32::from(request().await?);
+    }
+    let seconds = start.elapsed().as_secs_f64();
+    require(f64::from(passed) <= BURST + seconds + 1.0, || {
+        format!("{passed} of {REQUESTS} requests passed a limit of 1 per second in {seconds:.1} s")
+    })
+}

@@ -1,0 +1,258 @@
+//! Entities with a credential and a container. Each check has its own, with its own source address.
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::atomic::{AtomicU16, Ordering};
+use std::time::Duration;
+
+use aws_lc_rs::digest::{SHA256, digest};
+use banyan_binding::identity::{device_key, device_password};
+use banyan_program::clock;
+use banyan_proto::v1::keys_question::Kind;
+use banyan_proto::v1::{CreateToken, ImportKeys, ProvisionedKey, RevokeKeys, RevokeToken};
+use banyan_test_certificates::{Factory, alt_names};
+use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
+use cluster_tests::certificates::tls_client;
+use data_encoding::HEXLOWER;
+use serde_json::{Value as Json, json};
+
+use super::Site;
+use crate::client::{Login, Target, container_name};
+use crate::columns::{Column, Transport, Way};
+use crate::matrix::{Cell, Verdict, exempt};
+
+#[derive(Clone, Debug)]
+pub(crate) struct Account {
+    pub(crate) column: Column,
+    pub(crate) login: Login,
+    /// The only address of its /24 network, since handshakes are limited per network.
+    pub(crate) source: IpAddr,
+    pub(crate) container: Target,
+    /// The id of the M2M node that has its key.
+    node: [u8; 16],
+}
+
+impl Account {
+    pub(crate) fn name(&self) -> &str {
+        self.container.owner_name()
+    }
+
+    /// Returns the account with the secret of an entry in the credentials file.
+    pub(crate) fn with_secret(&self, secret: &str) -> Account {
+        let name = self.name().to_owned();
+        let login = match self.column.transport {
+            _ if self.column.authenticates_by_address() => Login::Address,
+            Transport::Dtls => Login::Key { identity: name, key: secret.into() },
+            _ => Login::Password { user: name, password: secret.to_owned() },
+        };
+        Account { login, ..self.clone() }
+    }
+
+    fn new(column: Column, entity: String) -> Account {
+        let [high, low] = next_number().to_be_bytes();
+        Account {
+            column,
+            login: Login::Address,
+            source: Ipv4Addr::new(127, 100 + high, low, 1).into(),
+            container: Target { owner: entity, name: container_name(column).to_owned() },
+            node: rand::random(),
+        }
+    }
+
+    /// Returns the login with a root key, or with the secret that is derived from it.
+    fn login_of_key(&self, root_key: &[u8], index: u64) -> Login {
+        let name = self.name().to_owned();
+        match self.column.transport {
+            Transport::TlsPsk => {
+                let identity = format!("kmr/{}/{index}@mas.example.com", HEXLOWER.encode(&self.node));
+                Login::Key { identity, key: root_key.to_vec() }
+            }
+            Transport::Dtls => Login::Key { identity: name, key: device_key(root_key).to_vec() },
+            _ => Login::Password { user: name, password: device_password(root_key) },
+        }
+    }
+}
+
+impl Site {
+    /// Creates an account whose credential is in the cluster if the column accepts that, or else in the settings.
+    pub(crate) async fn account(&self, column: Column) -> Result<Account, Verdict> {
+        let is_listed =
+            self.options.is_open && column.way != Way::OmaDm || accepts_cluster_credential(column).is_err();
+        if is_listed { self.listed_account(column).await } else { self.cluster_account(column, None).await }
+    }
+
+    /// Creates an account whose credential is in the settings or in the credentials file.
+    pub(crate) async fn listed_account(&self, column: Column) -> Result<Account, Verdict> {
+        let (entity, secret, source) = self.listed.take(column.is_managed_device() || column.is_mid());
+        let mut account = Account::new(column, entity).with_secret(&secret);
+        account.source = source.unwrap_or(account.source);
+        self.create_resources(&account).await?;
+        Ok(account)
+    }
+
+    /// Creates an account with a token, a key or a certificate that the cluster can revoke.
+    pub(crate) async fn cluster_account(
+        &self,
+        column: Column,
+        lifetime: Option<Duration>,
+    ) -> Result<Account, Verdict> {
+        accepts_cluster_credential(column)?;
+        let is_scl = column.is_managed_device() || column.authenticates_in_handshake();
+        let prefix = if is_scl { "scls/scl" } else { "applications/Capp" };
+        let mut account = Account::new(column, format!("/m2m/{prefix}{}", next_number()));
+        self.create_resources(&account).await?;
+        account.login = if is_scl {
+            self.import_key(&account, lifetime).await?
+        } else {
+            self.create_token(&account, lifetime).await?
+        };
+        Ok(account)
+    }
+
+    /// Creates an account with `banyan ctl device add`.
+    pub(crate) async fn device_account(&self, column: Column) -> Result<Account, Verdict> {
+        accepts_cluster_credential(column)?;
+        let account =
+            self.add_device(&Account::new(column, format!("/m2m/scls/device{}", next_number()))).await?;
+        self.create_resources(&account).await?;
+        Ok(account)
+    }
+
+    /// Runs `banyan ctl device add`, and returns the account with the new password.
+    pub(crate) async fn add_device(&self, account: &Account) -> Result<Account, String> {
+        let protocol = match account.column.way {
+            Way::Tr069 => "tr069",
+            Way::OmaDm => "oma-dm",
+            _ => "lwm2m",
+        };
+        let output = self.ctl(&["device", "add", account.name(), "--protocol", protocol]).await?;
+        let password =
+            output.lines().find_map(|line| line.strip_prefix("password")).unwrap_or_default().trim();
+        let mut account = account.with_secret(password);
+        if let Login::Key { key, .. } = &mut account.login {
+            *key = HEXLOWER.decode(password.as_bytes()).map_err(|_| format!("no password in {output:?}"))?;
+        }
+        Ok(account)
+    }
+
+    /// Runs `banyan ctl keys rotate`, and returns the account with the new root key.
+    pub(crate) async fn rotate_key(&self, account: &Account) -> Result<Account, String> {
+        let output = self.ctl(&["keys", "rotate", &HEXLOWER.encode(&account.node), "--out", "-"]).await?;
+        let line =
+            output.lines().find_map(|line| serde_json::from_str::<Json>(line).ok()).unwrap_or_default();
+        let key = line["kmr"].as_str().and_then(|key| HEXLOWER.decode(key.as_bytes()).ok());
+        let (key, index) = key.zip(line["index"].as_u64()).ok_or_else(|| format!("no key in {output:?}"))?;
+        Ok(Account { login: account.login_of_key(&key, index), ..account.clone() })
+    }
+
+    /// Revokes the token, or all keys, of a [`Site::cluster_account`].
+    pub(crate) async fn revoke(&self, account: &Account) -> Result<(), String> {
+        let source = "test".to_owned();
+        self.keys(match &account.login {
+            Login::Token(token) => {
+                let named = HEXLOWER.encode(digest(&SHA256, token.as_bytes()).as_ref());
+                Kind::RevokeToken(RevokeToken { named, source })
+            }
+            _ => Kind::Revoke(RevokeKeys { node: account.node.to_vec().into(), index: None, source }),
+        })
+        .await
+    }
+
+    /// Returns the account with a wrong secret, or with a certificate of another CA.
+    pub(crate) fn with_wrong_secret(&self, account: &Account) -> Account {
+        let login = match account.login.clone() {
+            Login::Token(_) => Login::Token(new_token()),
+            Login::Password { user, .. } => Login::Password { user, password: "wrong".to_owned() },
+            Login::Key { identity, key } => Login::Key { identity, key: vec![7; key.len()] },
+            Login::Certificate(_) => {
+                let other = Factory::with_name("other");
+                other.issue_device("device", 2, &account.node);
+                Login::Certificate(tls_client(&other, "device", &self.factory))
+            }
+            Login::Address => unreachable!("an address has no secret"),
+        };
+        Account { login, ..account.clone() }
+    }
+
+    pub(crate) async fn create_token(
+        &self,
+        account: &Account,
+        lifetime: Option<Duration>,
+    ) -> Result<Login, String> {
+        let token = new_token();
+        let request = CreateToken {
+            digest: digest(&SHA256, token.as_bytes()).as_ref().to_vec().into(),
+            entity: account.container.owner.clone(),
+            label: String::new(),
+            lifetime_ms: lifetime.map_or(0, |lifetime| lifetime.as_millis() as u64),
+            source: "test".to_owned(),
+        };
+        self.keys(Kind::CreateToken(request)).await?;
+        Ok(Login::Token(token))
+    }
+
+    /// Registers the M2M node of an scl, with a root key or with a certificate.
+    async fn import_key(&self, account: &Account, lifetime: Option<Duration>) -> Result<Login, String> {
+        let has_certificate = account.column.transport == Transport::TlsCertificate;
+        let expiry = lifetime.map(|lifetime| clock::since_1970() + lifetime);
+        let root_key: [u8; 32] = rand::random();
+        let mut key = ProvisionedKey {
+            node: account.node.to_vec().into(),
+            scl_id: Some(account.name().to_owned()),
+            ..ProvisionedKey::default()
+        };
+        if !has_certificate {
+            key.index = 1;
+            key.kmr = root_key.to_vec().into();
+            key.expires_ms = expiry.map_or(0, |expiry| expiry.as_millis() as i64);
+            key.alias = vec![account.name().to_owned()];
+        }
+        self.keys(Kind::Import(ImportKeys { keys: vec![key], source: "test".to_owned() })).await?;
+        if !has_certificate {
+            return Ok(account.login_of_key(&root_key, 1));
+        }
+        self.factory.issue(account.name(), u64::from(next_number()) + 2, |certificate| {
+            let uri = format!("urn:example:node:{}", HEXLOWER.encode(&account.node));
+            certificate.subject_alt_names = alt_names(&[&uri]);
+            if let Some(expiry) = expiry {
+                certificate.not_after = rcgen::date_time_ymd(1970, 1, 1) + expiry;
+            }
+        });
+        Ok(Login::Certificate(tls_client(&self.factory, account.name(), &self.factory)))
+    }
+
+    async fn create_resources(&self, account: &Account) -> Result<(), String> {
+        let _turn = self.turn().await;
+        let server = self.server(account.column);
+        let Target { owner, name } = &account.container;
+        let id = account.name();
+        if owner.starts_with("/m2m/scls/") {
+            let protocol = if account.column.way == Way::Tr069 { "BBF_TR069" } else { "OMA_DM" };
+            let link = format!("http://{id}.invalid/m2m");
+            let scl = json!({"sclId": id, "link": link, "mgmtProtocolType": protocol, "sclType": "GSCL"});
+            server.create("/m2m/scls", &json!({"scl": scl})).await?;
+        } else {
+            server.create("/m2m/applications", &json!({"application": {"appId": id}})).await?;
+        }
+        server.create(&format!("{owner}/containers"), &json!({"container": {"id": name}})).await
+    }
+}
+
+/// Exempts the columns that accept no token or key of the cluster.
+fn accepts_cluster_credential(column: Column) -> Cell {
+    exempt(
+        column.is_gateway(),
+        "a gateway has credentials only in its settings, which it reads at its start",
+    )?;
+    exempt(column.authenticates_by_address(), "the credential is a source address in the settings")?;
+    let is_application_key = column.is_onem2m() && column.transport == Transport::Dtls;
+    exempt(is_application_key, "oneM2M is for applications, whose pre-shared keys are not in the cluster")
+}
+
+fn new_token() -> String {
+    format!("bny_{}", BASE64_URL_SAFE_NO_PAD.encode(rand::random::<[u8; 32]>()))
+}
+
+fn next_number() -> u16 {
+    static NEXT: AtomicU16 = AtomicU16::new(0);
+    NEXT.fetch_add(1, Ordering::Relaxed)
+}
