@@ -44,7 +44,7 @@ fn an_origin_counts_only_with_its_proof() {
             ("/id-in/Cown", &own, 2000),
             ("Cown", "", 4106),
             ("Cown", &meter, 4106),
-            ("Cetsi-meter", &meter, 4103),
+            ("Cetsi-meter", &meter, 4004),
             ("CAdmin", "", 4106),
             ("/id-in", "", 4106),
             ("admin:admin", "", 4106),
@@ -56,8 +56,34 @@ fn an_origin_counts_only_with_its_proof() {
     });
 }
 
+#[test]
+fn an_open_poll_ends_when_its_token_is_revoked() {
+    beside(Duration::from_secs(120), || async {
+        let cluster = cluster(Config { onem2m: true, tokens: true, edges: 1, ..Config::default() }).await;
+        let output = cluster
+            .ctl(&["token", "create", "--for", "Cown", "--label", "poller"], 0)
+            .await
+            .expect("a token");
+        let token = output.split_whitespace().find(|word| word.starts_with("bny_")).expect("a token");
+        let headers = format!("X-M2M-Origin: Cown\r\nX-M2M-RVI: 3\r\nAuthorization: Bearer {token}\r\n");
+        let mut client = Application::with_headers(&cluster.edges()[0], headers);
+        let ae = json!({ "m2m:ae": { "api": "Ntest", "rr": false, "srv": ["3"] } });
+        client.create("cse-in", 2, &ae).await.expect("a response").expect(2001);
+        client
+            .create("Cown", 15, &json!({ "m2m:pch": { "rn": "h" } }))
+            .await
+            .expect("a response")
+            .expect(2001);
+
+        let mut poll = std::pin::pin!(client.send("GET", "Cown/h/pcu", "X-M2M-RET: 20000\r\n", ""));
+        assert!(tokio::time::timeout(Duration::from_secs(2), &mut poll).await.is_err(), "the poll is open");
+        cluster.ctl(&["token", "revoke", "poller"], 0).await.expect("the token is revoked");
+        poll.await.expect("a response").expect(4106);
+    });
+}
+
 /// Starts a further edge in this process, and returns its address.
-async fn edge_with(cluster: &Cluster, settings: &str) -> String {
+pub(super) async fn edge_with(cluster: &Cluster, settings: &str) -> String {
     let text =
         format!("listen = '127.0.0.1:0'\nnodes = {:?}\nplaintext = true\n{settings}", cluster.node_rpcs());
     let edge = banyan_edge::Edge::bind(toml::from_str(&text).expect("settings")).await.expect("a free port");

@@ -138,7 +138,7 @@ impl Cse {
                 parameters.selected("m2m:cb".to_owned(), self.attributes(parameters.is_old)),
             ));
         }
-        let originator = self.originator(binding, parts, peer, &parameters).await?;
+        let originator = self.originator(binding, parts, peer, &parameters, &address).await?;
         parameters.head.from.clone_from(&originator.id);
         binding
             .count_entity(parts, peer, &originator.entity)

@@ -11,7 +11,7 @@ use super::{
     parameters::{Operation, Parameters, ResponseType},
 };
 use crate::outbound::Delivery;
-use banyan_binding::Handler;
+use banyan_binding::{Handler, identity::CredentialWatch};
 use banyan_model::{
     Body, Entity, Method, RequestPrimitive, StatusCode,
     onem2m::{event, types::number},
@@ -164,8 +164,13 @@ impl Cse {
     fn noted(self: &Arc<Cse>, note: &[u8]) -> Result<(Call, Vec<String>), String> {
         let Note { head, entity, targets } =
             serde_json::from_slice(note).map_err(|error| error.to_string())?;
-        let originator =
-            Originator { entity: Entity(entity), id: head.from.clone(), source: None, application: None };
+        let originator = Originator {
+            entity: Entity(entity),
+            id: head.from.clone(),
+            source: None,
+            application: None,
+            credential: CredentialWatch::default(),
+        };
         let parameters = Parameters::new(head).map_err(|refusal| refusal.reason().to_owned())?;
         Ok((Call { cse: Arc::clone(self), parameters, originator, body: Bytes::new() }, targets))
     }

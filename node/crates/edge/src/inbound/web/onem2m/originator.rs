@@ -3,11 +3,12 @@
 
 use super::{
     Cse,
+    address::Address,
     answer::{Answer, Code},
     parameters::Parameters,
 };
 use crate::inbound::EdgeBinding;
-use banyan_binding::identity::{Claims, Field, Peer};
+use banyan_binding::identity::{Claims, CredentialWatch, Field, Peer};
 use banyan_model::{
     Entity, Path, StatusCode,
     onem2m::{id, types::number},
@@ -19,7 +20,6 @@ use std::net::IpAddr;
 /// The administrator, as clients of an older server name it. Only open mode believes it.
 const OLD_ADMINISTRATOR: &str = "admin:admin";
 
-#[derive(Clone, Debug)]
 pub(super) struct Originator {
     /// The entity whose rights count.
     pub(super) entity: Entity,
@@ -28,6 +28,8 @@ pub(super) struct Originator {
     pub(super) source: Option<IpAddr>,
     /// For a registration: the id of the new application.
     pub(super) application: Option<String>,
+    /// For a poll, which may outlast the credential.
+    pub(super) credential: CredentialWatch,
 }
 
 impl Cse {
@@ -37,6 +39,7 @@ impl Cse {
         parts: &Parts,
         peer: &Peer,
         parameters: &Parameters,
+        address: &Address,
     ) -> Result<Originator, Answer> {
         let origin = id::without_provider(&self.provider, &parameters.head.from);
         let is_registration = parameters.head.number == Some(number::AE);
@@ -77,7 +80,9 @@ impl Cse {
         let is_claimed = claimed.is_some();
         let application =
             is_registration.then(|| self.new_application(&entity, is_claimed, parameters)).transpose()?;
+        let credential = address.polling_channel().map(|_| binding.watch_credential(peer, &claims, &entity));
         Ok(Originator {
+            credential: credential.unwrap_or_default(),
             id: id::originator(&self.scl, &entity.0),
             entity: if self.is_without_rights { Entity(self.scl.base.clone()) } else { entity },
             source: Some(peer.address.ip()),

@@ -7,7 +7,7 @@ use super::{
     answer::{Answer, Code},
     parameters::Operation,
 };
-use banyan_binding::handler::Exchange;
+use banyan_binding::{handler::Exchange, identity::no_longer_valid};
 use banyan_codec::onem2m::verbatim;
 use banyan_model::{
     Body, Method, RequestPrimitive, ResourceType, ResponsePrimitive, StatusCode, Value, channel,
@@ -49,9 +49,16 @@ impl Call {
         );
         forwarder.unreached.report_request(&self.originator.entity.0);
         let poll = forwarder.polls.poll(&forwarder.client, location.path, request);
-        let Ok(Exchange { response, handed, .. }) =
-            timeout(self.parameters.head.time_left.unwrap_or(Duration::MAX), poll).await
-        else {
+        let credential = &self.originator.credential;
+        let polled = tokio::select! {
+            () = credential.ended() => None,
+            polled = timeout(self.parameters.head.time_left.unwrap_or(Duration::MAX), poll) => Some(polled),
+        };
+        // A request that was not handed over stays in the channel.
+        let Some(polled) = polled.filter(|_| !credential.has_ended()) else {
+            return Err(Answer::refusal(Code::NOT_AUTHENTICATED, no_longer_valid().info));
+        };
+        let Ok(Exchange { response, handed, .. }) = polled else {
             return Err(Answer::refusal(Code::TIMEOUT, "nothing came; poll again"));
         };
         let carried = match &response.body {
