@@ -194,9 +194,9 @@ impl Desk {
                 };
                 Ok(What::Members(convert::members_to_wire(&members)))
             }
-            internal::Kind::Route(uri) => {
-                Ok(What::Routed(routed(shard.route(uri, self.inner.config.others_by.as_deref())?)))
-            }
+            internal::Kind::Route(uri) => Ok(What::Routed(routed(
+                shard.route_with_alternatives(uri, self.inner.config.others_by.as_deref())?,
+            ))),
             internal::Kind::Linked(link) => Ok(scls(shard.linked(link, MEMBERS_MAX)?)),
             internal::Kind::Overlapping(link) => Ok(scls(shard.overlapping(link, MEMBERS_MAX)?)),
             _ => Ok(What::Refused("not a question to all shards".to_owned())),

@@ -287,12 +287,14 @@ impl Desk {
                 Err(error) => return answer(responsible.encode(Err(error))),
             }
         }
+        let leader = shard.group().leadership().borrow().leader;
         if matches!(
             operation,
             Operation::ClaimName { .. } | Operation::ReleaseName { .. } | Operation::MembersChanged { .. }
         ) && !shard.group().uses(Feature::OneM2m)
         {
-            return answer(busy(self.inner.config.retry_after, "the shard is starting"));
+            // A new shard learns a moment after its first election what the cluster uses. The client waits, as for a leader.
+            return answer(responsible.not_leader(leader));
         }
         if let Operation::EnterLink { .. } = operation
             && !shard.group().uses(Feature::LinkIndex)
@@ -300,8 +302,7 @@ impl Desk {
             let is_in_use =
                 self.inner.views.borrow().as_ref().is_some_and(|view| view.knows(Feature::LinkIndex));
             return answer(if is_in_use {
-                // A new shard learns a moment after its first election what the cluster uses.
-                busy(self.inner.config.retry_after, "the shard is starting")
+                responsible.not_leader(leader)
             } else {
                 What::Refused("there is no index of links yet".to_owned())
             });
@@ -321,10 +322,11 @@ fn refused_keys(why: String) -> What {
     What::Keys(v1::KeysAnswer { kind: Some(refused) }.into())
 }
 
-pub(super) fn routed(route: Option<Route>) -> v1::Routed {
-    let Some(Route { claim, next }) = route else { return v1::Routed::default() };
+pub(super) fn routed(route: Option<(Route, Vec<String>)>) -> v1::Routed {
+    let Some((Route { claim, next }, other_uris)) = route else { return v1::Routed::default() };
     let Claim { by_link, matched, since, scl } = claim;
-    let mut routed = v1::Routed { matched, by_link, since_ms: since.0, scl, ..v1::Routed::default() };
+    let mut routed =
+        v1::Routed { matched, by_link, since_ms: since.0, scl, other_uris, ..v1::Routed::default() };
     if let Some(NextHop { uri, host, channel }) = next {
         (routed.uri, routed.host, routed.channel) = (Some(uri), host, channel.as_ref().map(Into::into));
     }

@@ -33,6 +33,14 @@ pub trait Handler: Send + Sync + 'static {
         async { Err(Refusal::not_found()) }
     }
 
+    /// Like [`Handler::route`], with the URI of the hop at the other points of contact of its SCL.
+    fn route_with_alternatives(
+        &self,
+        uri: String,
+    ) -> impl Future<Output = Result<(Hop, Vec<String>), Refusal>> + Send {
+        async { Ok((self.route(uri).await?, Vec::new())) }
+    }
+
     /// Returns false if it is certain that no registered SCL has the address of `uri`, which is absolute.
     fn is_claimed(&self, uri: String) -> impl Future<Output = bool> + Send {
         async { !matches!(self.route(uri).await, Err(refusal) if refusal.status == StatusCode::NotFound) }

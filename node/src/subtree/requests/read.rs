@@ -219,6 +219,15 @@ impl ShardHandle {
     /// # Errors
     /// [`ShardError`]; only the leader answers.
     pub fn route(&self, uri: &str, others_by: Option<&str>) -> Result<Option<Route>, ShardError> {
+        Ok(self.route_with_alternatives(uri, others_by)?.map(|(route, _)| route))
+    }
+
+    /// Like [`ShardHandle::route`], with the [alternatives](route::alternatives) to its next hop.
+    pub(crate) fn route_with_alternatives(
+        &self,
+        uri: &str,
+        others_by: Option<&str>,
+    ) -> Result<Option<(Route, Vec<String>)>, ShardError> {
         // If another shard of this node has the scl, its record is in the same store, but this shard must not read it.
         let is_here = |id: &str| self.inner.owns(&scl_path(id));
         self.read(|view| {
@@ -227,10 +236,13 @@ impl ShardHandle {
                 Some(id) if !is_here(&id) => None,
                 _ => route::find(&tree, uri)?,
             };
-            match (own_route, others_by.filter(|scl| is_here(scl))) {
-                (None, Some(scl)) => route::by_way_of(&tree, scl, uri),
-                (own_route, _) => Ok(own_route),
-            }
+            let found = match (own_route, others_by.filter(|scl| is_here(scl))) {
+                (None, Some(scl)) => route::by_way_of(&tree, scl, uri)?,
+                (own_route, _) => own_route,
+            };
+            let Some(found) = found else { return Ok(None) };
+            let alternatives = route::alternatives(&tree, &found)?;
+            Ok(Some((found, alternatives)))
         })
     }
 

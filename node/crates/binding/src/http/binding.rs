@@ -187,7 +187,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             Err(refused) => Answer::Ours((*refused).into()),
             Ok(ParsedRequest::Elsewhere { uri, entity, via, body }) => {
                 Box::pin(async {
-                    match self.handler.route(uri).await {
+                    match self.handler.route_with_alternatives(uri).await {
                         Ok(hop) => self.pass_on(&hop, head, body.as_ref(), &entity, &via).await,
                         Err(refusal) => Answer::Ours(ResponsePrimitive::from(refusal).into()),
                     }
@@ -288,9 +288,9 @@ impl<H: Handler, I: Identity> Binding<H, I> {
     async fn retarget(&self, uri: String, head: &Parts, body: Option<&BufferedBody>, peer: &Peer) -> Answer {
         let next = async {
             let hop = if uri.starts_with('/') {
-                self.handler.route(uri).await?
+                self.handler.route_with_alternatives(uri).await?
             } else {
-                Hop { uri, host: None, channel: None }
+                (Hop { uri, host: None, channel: None }, Vec::new())
             };
             // Determined again instead of kept, because hardly any request is passed on.
             let claims = Claims::from(&head.headers);
@@ -305,7 +305,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
 
     async fn pass_on(
         &self,
-        hop: &Hop,
+        (hop, alternatives): &(Hop, Vec<String>),
         head: &Parts,
         body: Option<&BufferedBody>,
         entity: &Entity,
@@ -322,7 +322,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
                 Err(refusal) => Answer::Ours(ResponsePrimitive::from(refusal).into()),
             };
         }
-        match relay.pass_on(hop, RelayRequest { head, bytes, entity: &entity.0, via }).await {
+        match relay.pass_on(hop, alternatives, RelayRequest { head, bytes, entity: &entity.0, via }).await {
             Ok(response) => Answer::Whole(response),
             Err(refusal) => Answer::Ours(ResponsePrimitive::from(refusal).into()),
         }

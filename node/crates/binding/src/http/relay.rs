@@ -81,19 +81,25 @@ const BACK: [HeaderName; 11] = [
 
 impl Relay {
     /// Passes a request on and returns the unchanged answer; BAD_GATEWAY if there was none, GATEWAY_TIMEOUT if it was
-    /// not in time.
-    pub(super) async fn pass_on(&self, hop: &Hop, original: RelayRequest<'_>) -> Result<Response, Refusal> {
+    /// not in time. `alternatives`: see [`Client::send_to_any`].
+    pub(super) async fn pass_on(
+        &self,
+        hop: &Hop,
+        alternatives: &[String],
+        original: RelayRequest<'_>,
+    ) -> Result<Response, Refusal> {
         let Ok(_permit) = self.room.try_acquire() else {
             return Err(Refusal::new(StatusCode::ServiceUnavailable, "too many requests are passed on"));
         };
         let request = self.request(hop, original)?;
-        let answer = self.client.send(request, self.timeout).await.map_err(|failure| {
-            let status = match &failure {
-                SendError::Timeout { .. } => StatusCode::GatewayTimeout,
-                _ => StatusCode::BadGateway,
-            };
-            Refusal::new(status, failure.to_string())
-        })?;
+        let answer =
+            self.client.send_to_any(request, alternatives, self.timeout).await.map_err(|failure| {
+                let status = match &failure {
+                    SendError::Timeout { .. } => StatusCode::GatewayTimeout,
+                    _ => StatusCode::BadGateway,
+                };
+                Refusal::new(status, failure.to_string())
+            })?;
         Ok(response_for_requester(answer))
     }
 

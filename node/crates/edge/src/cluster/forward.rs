@@ -75,6 +75,10 @@ impl Handler for Forwarder {
     }
 
     async fn route(&self, uri: String) -> Result<Hop, Refusal> {
+        self.route_with_alternatives(uri).await.map(|(hop, _)| hop)
+    }
+
+    async fn route_with_alternatives(&self, uri: String) -> Result<(Hop, Vec<String>), Refusal> {
         let hop = route::hop(&self.client, &uri, self.timeout).await?;
         hop.ok_or_else(|| unknown_address(&uri))
     }

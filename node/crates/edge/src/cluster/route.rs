@@ -8,11 +8,15 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// Returns the next hop for `uri`: an absolute URI without a query, or a path that begins with the id of an SCL.
-/// `Ok(None)` if it belongs to no registered SCL.
-pub(crate) async fn hop(client: &Client, uri: &str, limit: Duration) -> Result<Option<Hop>, Refusal> {
+/// With it come the URIs at the other points of contact. `Ok(None)` if it belongs to no registered SCL.
+pub(crate) async fn hop(
+    client: &Client,
+    uri: &str,
+    limit: Duration,
+) -> Result<Option<(Hop, Vec<String>)>, Refusal> {
     match client.route(uri, Instant::now() + limit).await {
-        Ok(Some(Routed { uri: Some(uri), host, channel, .. })) => {
-            Ok(Some(Hop { uri, host: Some(host), channel: channel.map(Into::into) }))
+        Ok(Some(Routed { uri: Some(uri), host, channel, other_uris, .. })) => {
+            Ok(Some((Hop { uri, host: Some(host), channel: channel.map(Into::into) }, other_uris)))
         }
         Ok(Some(_)) => {
             Err(Refusal::new(StatusCode::ServiceUnavailable, "no point of contact of the SCL is online"))

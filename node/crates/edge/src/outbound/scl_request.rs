@@ -28,6 +28,7 @@ impl Sender {
             },
             None => None,
         };
+        let (hop, alternatives) = hop.unzip();
         if let (Some(cluster), Some(hop)) = (&self.cluster, &hop)
             && let Some(channel) = &hop.channel
         {
@@ -50,7 +51,7 @@ impl Sender {
             }
             Err(refusal) => return Ok((refusal.into(), "undeliverable")),
         };
-        Ok(match self.requests.send(request, limit).await {
+        Ok(match self.requests.send_to_any(request, &alternatives.unwrap_or_default(), limit).await {
             Ok(answer) => {
                 let label = label(answer.status());
                 (binding::response(answer, &Limits::default()), label)
