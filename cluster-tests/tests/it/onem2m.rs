@@ -1,6 +1,9 @@
 //! oneM2M: the transcripts in `onem2m/cases`, and what needs a fault or a proof.
 
+mod contacts;
 mod faults;
+mod isolation;
+mod operations;
 mod proof;
 mod transcript;
 
