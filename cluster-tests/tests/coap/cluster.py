@@ -195,6 +195,6 @@ class ClusterTest(unittest.TestCase):
         return json.loads(self.ask(200, "GET", instances))["contentInstances"]["currentNrOfInstances"]
 
     def ctl(self, *arguments):
-        result = subprocess.run([BANYAN, "ctl", "--node", self.node, *arguments], capture_output=True, text=True, timeout=60, check=False)
+        result = subprocess.run([BANYAN, "ctl", "--profile", "", "--node", self.node, *arguments], capture_output=True, text=True, timeout=60, check=False)
         self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
         return result.stdout

@@ -1,11 +1,13 @@
 """Observations and sessions end with their credentials."""
 
 import hashlib
+import json
 import re
 import subprocess
 
-from aiocoap import GET, Code
+from aiocoap import GET, POST, Code
 from cluster import IDENTITY, KEY, OWNER, ClusterTest, wait_for
+from device import SENML_JSON, Device
 from wire import Peer, message, s_client
 
 DTLS = ("-dtls1_2", "-quiet")
@@ -95,6 +97,64 @@ class Observations(ClusterTest):
         self.assertEqual(peer.receive().payload, b"next")
         self.revoke(new)
         self.assert_ended(peer, instances)
+
+
+class Devices(ClusterTest):
+    def add(self, name):
+        """Returns the key of a new or known device, in hexadecimal digits."""
+        return json.loads(self.ctl("-o", "json", "device", "add", name, "--protocol", "lwm2m"))["password"]
+
+    def register(self, edge, name, key):
+        """Returns the client of a new session, and the code of the response to its Register."""
+        client = s_client(self, edge.coaps, name, key, *DTLS)
+        client.stdin.write(message(POST, f"/rd?ep={name}", b"</1/0>", content_format=40).encode())
+        # An alert may follow the response, but nothing precedes it.
+        return client, Code(wait_for("a response", client.stdout.read)[1])
+
+    def assert_rejected(self, edge, name, key):
+        before = edge.metric("banyan_edge_coap_handshakes_refused_total")
+        s_client(self, edge.coaps, name, key, *DTLS)
+        wait_for("the rejection", lambda: edge.metric("banyan_edge_coap_handshakes_refused_total") > before)
+
+    def test_a_rotated_removed_or_deleted_device_loses_its_session_and_its_key(self):
+        edge = self.another_edge(is_open=False)
+        for name, revoke in {
+            "rotated": lambda: self.add("rotated"),
+            "removed": lambda: self.ctl("device", "remove", "removed"),
+            "deleted": lambda: self.ask(204, "DELETE", "/m2m/scls/deleted"),
+        }.items():
+            key = self.add(name)
+            client, code = self.register(edge, name, key)
+            self.assertEqual(code, Code.CREATED)
+            revoke()
+            self.assertEqual(client.wait(10), 0, name)
+            self.assert_rejected(edge, name, key)
+        self.ask(404, "GET", "/m2m/scls/deleted")
+
+    def test_a_removed_device_is_rejected_although_its_key_is_in_the_settings(self):
+        edge = self.another_edge(is_open=False, settings='coap.keys = [{ identity = "listed", key_hex = "5a5a", entity = "/m2m/scls/listed" }]')
+        client, code = self.register(edge, "listed", "5a5a")
+        self.assertEqual(code, Code.CREATED)
+        self.ctl("device", "remove", "listed")
+        self.assertEqual(client.wait(10), 0)
+        client, code = self.register(edge, "listed", "5a5a")
+        self.assertEqual((code, client.wait(10)), (Code.FORBIDDEN, 0))
+
+    def test_the_previous_customer_loses_access_to_a_reassigned_device(self):
+        device = Device(self, "sold", self.edge.coap)
+        self.assertEqual(device.register(objects=b"</3/0>"), Code.CREATED)
+        values = message(POST, "/dp", b'[{"n": "/3303/0/5700", "v": 1}]', content_format=SENML_JSON)
+        for customer in ("acme", "globex"):
+            self.container(customer)
+            permission = {"id": "p", "permissionFlags": {"flag": ["READ"]}, "permissionHolders": {"holderRefs": {"holderRef": [f"/m2m/applications/{customer}"]}}}
+            permissions = {"permission": [permission]}
+            self.ask(201, "POST", "/m2m/accessRights", {"accessRight": {"id": customer, "permissions": permissions, "selfPermissions": permissions}})
+            self.ask(200, "PUT", "/m2m/scls/sold/accessRightID", {"accessRightID": f"/m2m/accessRights/{customer}"})
+            if customer == "acme":
+                self.assertEqual((device.update(), device.exchange(values).code), (Code.CHANGED, Code.CHANGED))
+        for path in ("mgmtObjs/registration", "containers/temperature"):
+            self.ask(200, "GET", f"/m2m/scls/sold/{path}", From="/m2m/applications/globex")
+            self.ask(404, "GET", f"/m2m/scls/sold/{path}", From="/m2m/applications/acme")
 
 
 class Keys(ClusterTest):

@@ -87,6 +87,11 @@ pub trait PskLookup: Send + Sync + 'static {
     /// Hears why a handshake does not succeed. The identity is empty if the peer has not got that far.
     fn refused(&self, identity: &[u8], peer: SocketAddr, why: &str);
 
+    /// Reports that a peer has proved its key.
+    fn accepted(&self, owner: &PskOwner, peer: SocketAddr) {
+        let _ = (owner, peer);
+    }
+
     /// Counts a handshake of a peer that has proved its address. Returns false if the peer is above a rate limit; it then gets no
     /// response, and retransmits its ClientHello.
     fn admits(&self, peer: SocketAddr) -> bool {
@@ -297,8 +302,11 @@ impl DtlsListener {
         peers.insert(address, Arc::clone(&session));
         peers.trim(self.sessions_max);
         session.flush();
+        drop(peers);
         if may_be_revoked {
             session.close();
+        } else {
+            self.keys.accepted(&session.owner, address);
         }
     }
 }

@@ -5,9 +5,13 @@
 mod identity;
 mod keys;
 mod observe;
+mod revocations;
 mod tree;
 
-use super::{ClusterContext, EdgeContext, Inbound, Port, StartError, devices::LwM2m};
+use super::{
+    ClusterContext, EdgeContext, Inbound, Port, StartError,
+    devices::{LwM2m, REMOVED, Removals},
+};
 use crate::{
     Config,
     cluster::Revocable,
@@ -16,14 +20,16 @@ use crate::{
 };
 use banyan_binding::{
     Budget, NewConnection,
-    coap::{Answer, DtlsListener, Limits, Link, Message, Request, Server, Service},
+    coap::{Answer, Code, DtlsListener, Limits, Link, Message, Request, Server, Service},
     http::{Channel, Plain},
 };
 use banyan_management::lwm2m::Resources;
+use banyan_model::Path;
 use banyan_proto::v1::{DeliveryJob, EdgeAbility, delivery_job::What};
 use futures_util::future::{BoxFuture, OptionFuture};
-use keys::{Keys, Revocations};
+use keys::Keys;
 use observe::Observers;
+use revocations::{KeyedSessions, Revocations};
 use socket2::{Domain, Socket, Type};
 use std::{
     io,
@@ -36,7 +42,7 @@ use tokio::{
     task::JoinSet,
     time::{sleep, timeout},
 };
-use tracing::{debug, error, info};
+use tracing::{debug, error, info, warn};
 use tree::Tree;
 
 /// The kernel's buffer for datagrams that wait, unless its own limit (`net.core.rmem_max`) is lower.
@@ -157,7 +163,9 @@ impl Inbound for Coap {
             Budget::new((config.limits.bodies_bytes_max / BLOCKS_SHARE).max(config.limits.body_bytes_max));
         let server =
             Server::new(Arc::clone(&self.door) as _, limits, budget, Arc::clone(&metrics.coap.messages));
+        let removals = Arc::new(Removals::new(edge.client.clone()));
         let mut dtls = None;
+        let mut sessions = None;
         if let Some(port) = &self.dtls {
             let mut credentials = edge.guard.credentials();
             let keys = Arc::new(Keys::new(edge, &credentials.borrow_and_update())?);
@@ -168,15 +176,16 @@ impl Inbound for Coap {
                 config.limits.handshakes_per_second,
                 metrics.coap.sessions.clone(),
             )?;
-            let revocations = Arc::new(Revocations { keys, listener: Arc::clone(&listener) });
-            let following = Arc::clone(&revocations).follow_file(credentials);
+            let keyed = KeyedSessions::new(keys, Arc::clone(&listener), Arc::clone(&removals));
+            let following = Arc::clone(&keyed).follow(credentials);
             let stop = stop.clone();
             tasks.spawn(async move {
                 stop.run_until_cancelled(following).await;
             });
-            self.revocations = Some(revocations);
+            sessions = Some(keyed);
             dtls = Some(listener);
         }
+        self.revocations = Some(Arc::new(Revocations { removals, sessions }));
         if let Some(port) = self.tcp.take() {
             serve_tcp(port, &server, edge, tasks);
         }
@@ -209,8 +218,8 @@ impl Inbound for Coap {
     }
 
     fn open(&mut self, edge: &EdgeContext, cluster: &ClusterContext) -> Vec<Box<dyn Outbound>> {
-        let Some(server) = &self.server else { return Vec::new() };
-        let tree = Arc::new(Tree::new(edge, cluster));
+        let (Some(server), Some(revocations)) = (&self.server, &self.revocations) else { return Vec::new() };
+        let tree = Arc::new(Tree::new(edge, cluster, Arc::clone(&revocations.removals)));
         let port = |port: &Option<DatagramPort>| port.as_ref().map(|port| port.address.port());
         let services = Arc::new(Services {
             observers: Observers::start(Arc::clone(&tree), edge, cluster),
@@ -252,6 +261,13 @@ impl Service for Door {
         Box::pin(async move {
             let Services { tree, observers, lwm2m } = &**self.0.get()?;
             let entity = tree.proved_entity(link);
+            if is_removed(tree, link).await? {
+                let name = entity.map(|entity| entity.0).unwrap_or_default();
+                let rejection =
+                    lwm2m.refuse(name.rsplit('/').next().unwrap_or_default(), link, Code::FORBIDDEN, REMOVED);
+                let link = link.clone();
+                return Some(Answer { on_sent: Some(Box::new(move || link.close())), ..rejection });
+            }
             if LwM2m::is_meant(&request.message) {
                 return Box::pin(lwm2m.answer(request.message, link, entity)).await;
             }
@@ -269,9 +285,20 @@ impl Service for Door {
     fn notified<'a>(&'a self, notification: Message, link: &'a Link) -> BoxFuture<'a, bool> {
         Box::pin(async move {
             let Some(services) = self.0.get() else { return false };
-            services.lwm2m.notified(notification, link, services.tree.proved_entity(link)).await
+            is_removed(&services.tree, link).await == Some(false)
+                && services.lwm2m.notified(notification, link, services.tree.proved_entity(link)).await
         })
     }
+}
+
+/// Returns `None` if the cluster cannot tell now; the device then retransmits its message.
+async fn is_removed(tree: &Tree, link: &Link) -> Option<bool> {
+    let result = tree.is_removed(link).await;
+    result
+        .inspect_err(
+            |error| warn!(source = %link.address(), %error, "the status of a device could not be looked up"),
+        )
+        .ok()
 }
 
 impl Outbound for Jobs {
@@ -282,7 +309,12 @@ impl Outbound for Jobs {
     fn deliver<'a>(&'a self, job: &'a DeliveryJob, limit: Duration) -> BoxFuture<'a, Delivery> {
         Box::pin(async move {
             if let Some(What::Wake(scl)) = &job.what {
-                return self.services.lwm2m.wake(job.job, scl);
+                let device = Path::parse(scl).unwrap_or_default();
+                return match self.services.tree.removals.is_removed(&device).await {
+                    Ok(false) => self.services.lwm2m.wake(job.job, scl),
+                    Ok(true) => Delivery::failed(job.job, REMOVED.to_owned(), "undeliverable"),
+                    Err(error) => Delivery::failed(job.job, error.to_string(), "failed"),
+                };
             }
             let link_to =
                 |address| self.plain.as_ref().map(|(server, socket)| server.link_to(socket, address));

@@ -3,7 +3,7 @@
 use super::identity::{LinkIdentity, PROVED};
 use crate::{
     cluster::Forwarder,
-    inbound::{ClusterContext, EdgeContext, web::WebService},
+    inbound::{ClusterContext, EdgeContext, devices::Removals, web::WebService},
     metrics::CountingService,
 };
 use banyan_binding::{
@@ -12,6 +12,7 @@ use banyan_binding::{
     http::{RequestBody, Response, Unmetered},
     identity::{Claims, CredentialRef, Identification, Identity, Peer},
 };
+use banyan_client::RequestError;
 use banyan_model::{Entity, Scl, primitive::ReferencePoint};
 use bytes::Bytes;
 use http::{HeaderValue, Method, header};
@@ -21,6 +22,7 @@ use std::{collections::HashMap, net::IpAddr, sync::Arc};
 pub(super) struct Tree {
     pub(super) scl: Scl,
     pub(super) forwarder: Forwarder,
+    pub(super) removals: Arc<Removals>,
     identity: Arc<dyn Identity>,
     /// The entities that are known by their address.
     sources: HashMap<IpAddr, Entity>,
@@ -37,7 +39,7 @@ pub(super) struct Requester {
 }
 
 impl Tree {
-    pub(super) fn new(edge: &EdgeContext, cluster: &ClusterContext) -> Tree {
+    pub(super) fn new(edge: &EdgeContext, cluster: &ClusterContext, removals: Arc<Removals>) -> Tree {
         let scl = cluster.scl().clone();
         let identity: Arc<dyn Identity> =
             Arc::new(LinkIdentity { scl: scl.clone(), credentials: Arc::clone(&cluster.identity) });
@@ -55,6 +57,7 @@ impl Tree {
             sources: sources.collect(),
             scl,
             forwarder: cluster.forwarder().clone(),
+            removals,
             identity,
             for_applications,
             for_scls,
@@ -66,6 +69,16 @@ impl Tree {
         match link.owner() {
             Some(owner) => Some(self.scl.entity(&owner.entity)),
             None => self.sources.get(&link.address().ip().to_canonical()).cloned(),
+        }
+    }
+
+    /// Returns true if the settings identify the peer as a device that has been removed. The cluster revokes its own keys.
+    pub(super) async fn is_removed(&self, link: &Link) -> Result<bool, RequestError> {
+        let is_listed = link.owner().is_none_or(|owner| owner.origin.is_none());
+        let entity = is_listed.then(|| self.proved_entity(link)).flatten();
+        match entity.and_then(|entity| self.scl.local_path(&entity.0)) {
+            Some(device) => self.removals.is_removed(&device).await,
+            None => Ok(false),
         }
     }
 

@@ -240,6 +240,15 @@ impl Observers {
         awaits_peer: &Notify,
     ) -> Result<(), Failure> {
         let link = observation.link();
+        if self
+            .tree
+            .is_removed(&link)
+            .await
+            .map_err(|error| Failure::Interrupted(error.to_string(), "failed"))?
+        {
+            tokio::spawn(unauthorized(link, observation.token.clone()));
+            return Err(Failure::Ended);
+        }
         let request = observation.contact.request(instance);
         let mut response =
             self.tree.answer_unmetered(request, &link, Some(&observation.entity)).await.message;

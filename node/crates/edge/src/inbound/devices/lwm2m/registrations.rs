@@ -117,7 +117,7 @@ impl LwM2m {
     }
 
     /// Refuses a device for good, and tells the operator.
-    pub(super) fn refuse(&self, endpoint: &str, link: &Link, code: Code, why: &str) -> Answer {
+    pub(crate) fn refuse(&self, endpoint: &str, link: &Link, code: Code, why: &str) -> Answer {
         self.metrics.coap.lwm2m.refused.inc();
         self.metrics.strangers.add(&stranger(endpoint), endpoint, link.address(), &format!("LwM2M: {why}"));
         Message::diagnostic(code, why).into()
@@ -138,7 +138,8 @@ impl LwM2m {
         }
     }
 
-    /// Writes a registration with the present contact. Returns false if the tree does not have the device.
+    /// Writes a registration with the present contact. It has no accessRightID, so it follows that of the device. Returns false if
+    /// the tree does not have the device.
     pub(super) async fn store_registration(
         &self,
         device: &Path,
@@ -163,16 +164,13 @@ impl LwM2m {
             Value::Datetime(Timestamp(now + 1_000 * (i64::from(lifetime) + GRACE_SECONDS))),
         );
         object.set(PARAMETERS, Value::Any(Element { children, ..Element::default() }));
-        let Body::Representation(owner) = tree.ask(Method::Retrieve, device, Body::None).await?.body else {
-            return Ok(false);
-        };
-        if let Some(right) = owner.get("accessRightID") {
-            object.set("accessRightID", right.clone());
-        }
         let update =
             tree.ask(Method::Update, &resource(device), Body::Representation(object.clone())).await?;
         if update.status != StatusCode::NotFound {
             return check_status(&update).map(|()| true);
+        }
+        if !matches!(tree.ask(Method::Retrieve, device, Body::None).await?.body, Body::Representation(_)) {
+            return Ok(false);
         }
         for (name, text) in [("id", NAME), ("moID", NAMESPACE), ("originalMO", "/rd")] {
             object.set(name, Value::Text(text.to_owned()));

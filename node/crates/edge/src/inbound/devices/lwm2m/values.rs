@@ -213,7 +213,7 @@ impl LwM2m {
             };
             let mut answer = tree.send(request.clone()).await?;
             if answer.status == StatusCode::NotFound {
-                self.create_container(&scl, &container).await?;
+                self.create_container(device, &scl, &container).await?;
                 answer = tree.send(request).await?;
             }
             if let Err(why) = check_status(&answer) {
@@ -224,12 +224,14 @@ impl LwM2m {
         Ok(Ok(()))
     }
 
-    /// Creates a container with the accessRight of its scl.
-    async fn create_container(&self, scl: &Path, path: &Path) -> Result<(), String> {
+    /// Creates a container for the values of a device. Without an accessRightID it follows that of the device's scl. The gateway of
+    /// an attached device need not be a managed device, so its accessRightID is copied.
+    async fn create_container(&self, device: &Path, scl: &Path, path: &Path) -> Result<(), String> {
         let tree = self.tree();
         let mut container = Representation::new(ResourceType::Container);
         container.set("id", Value::Text(path.name().unwrap_or_default().to_owned()));
-        if let Body::Representation(scl) = tree.ask(Method::Retrieve, scl, Body::None).await?.body
+        if device != scl
+            && let Body::Representation(scl) = tree.ask(Method::Retrieve, scl, Body::None).await?.body
             && let Some(right) = scl.get("accessRightID")
         {
             container.set("accessRightID", right.clone());
