@@ -64,6 +64,17 @@ class Sessions(ClusterTest):
                 Peer(self, edge.coaps).send(datagram)
                 ping(client)
 
+    def test_one_identity_cannot_evict_the_sessions_of_others(self):
+        edge = self.another_edge(settings='coap.sessions_max = 4\ncoap.keys = [{ identity = "greedy", key_hex = "5a", entity = "/m2m/scls/a" }]')
+        clients = []
+        for login in [(IDENTITY, KEY.encode().hex())] + 5 * [("greedy", "5a")]:
+            clients.append(s_client(self, edge.coaps, *login, "-dtls1_2", "-quiet"))
+            clients[-1].stdin.write(bytes.fromhex("40000007"))
+            wait_for("a Reset", clients[-1].stdout.read)
+        self.assertEqual([client.wait(10) for client in clients[1:3]], [0, 0])
+        self.assertIsNone(clients[0].poll())
+        self.assertEqual(edge.sessions(), 4)
+
     def test_an_edge_that_is_stopped_ends_its_sessions(self):
         edge = self.another_edge()
         client = s_client(self, edge.coaps, IDENTITY, KEY.encode().hex(), "-dtls1_2", "-quiet")

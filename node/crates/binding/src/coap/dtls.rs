@@ -54,6 +54,8 @@ const SILENCE_MAX: Duration = Duration::from_secs(2 * 24 * 3_600);
 /// Number of sessions on which a record from an unknown port is tried, and how many of their records may have been lost.
 const CANDIDATES_MAX: usize = 16;
 const LOST_MAX: u64 = 64;
+/// When the listener is full, an identity with more than one in this many sessions loses its own sessions first.
+const IDENTITY_SHARE: usize = 4;
 /// Interval at which the sessions of expired keys are closed.
 const SWEEP_EVERY: Duration = Duration::from_secs(1);
 
@@ -119,6 +121,8 @@ struct Peers {
     sessions: LruCache<SocketAddr, Arc<Session>>,
     /// The keys of `sessions`, in which those of one IP address are neighbours.
     addresses: BTreeSet<SocketAddr>,
+    /// The number of entries in `sessions` for each identity.
+    counts: HashMap<Vec<u8>, usize>,
     /// The random number of each ClientHello, and the way to its handshake.
     handshakes: HashMap<SocketAddr, (Vec<u8>, mpsc::Sender<Bytes>)>,
 }
@@ -135,8 +139,12 @@ impl DtlsListener {
         handshakes_per_second: u32,
         gauge: Gauge,
     ) -> Result<Arc<DtlsListener>, PskError> {
-        let peers =
-            Peers { sessions: LruCache::unbounded(), addresses: BTreeSet::new(), handshakes: HashMap::new() };
+        let peers = Peers {
+            sessions: LruCache::unbounded(),
+            addresses: BTreeSet::new(),
+            counts: HashMap::new(),
+            handshakes: HashMap::new(),
+        };
         Ok(Arc::new(DtlsListener {
             socket: udp::wrap(socket),
             context: Context::new()?,
@@ -313,17 +321,43 @@ impl DtlsListener {
 
 impl Peers {
     fn insert(&mut self, address: SocketAddr, session: Arc<Session>) {
+        self.remove(address).into_iter().for_each(|older| older.discard());
         self.addresses.insert(address);
-        self.sessions.put(address, session).into_iter().for_each(|older| older.discard());
+        *self.counts.entry(session.owner.identity.clone()).or_default() += 1;
+        self.sessions.put(address, session);
     }
 
     fn remove(&mut self, address: SocketAddr) -> Option<Arc<Session>> {
         self.addresses.remove(&address);
-        self.sessions.pop(&address)
+        let session = self.sessions.pop(&address)?;
+        match self.counts.get_mut(&session.owner.identity) {
+            Some(count) if *count > 1 => *count -= 1,
+            _ => _ = self.counts.remove(&session.owner.identity),
+        }
+        Some(session)
+    }
+
+    /// Returns the address of the longest silent session among the identities that have more than `share` sessions.
+    fn oldest_above(&self, share: usize) -> Option<SocketAddr> {
+        // Usually most identities have one session, and nothing has to be searched.
+        if self.counts.len() + share > self.sessions.len() {
+            return None;
+        }
+        for (address, session) in self.sessions.iter().rev() {
+            if self.counts.get(&session.owner.identity).is_some_and(|count| *count > share) {
+                return Some(*address);
+            }
+        }
+        None
     }
 
     /// Ends the sessions that have been silent longest, while there are too many or they are too old.
     fn trim(&mut self, sessions_max: usize) {
+        while self.sessions.len() > sessions_max
+            && let Some(address) = self.oldest_above(sessions_max.div_ceil(IDENTITY_SHARE))
+        {
+            self.remove(address).into_iter().for_each(|session| session.close());
+        }
         while let Some((address, session)) = self.sessions.peek_lru()
             && (self.sessions.len() > sessions_max
                 || session.is_closed()
