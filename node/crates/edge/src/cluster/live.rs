@@ -98,7 +98,10 @@ pub(super) async fn watch(
     };
     match watch.observe(LEADER_WITHIN).await {
         // The node has reached `request.observers_max`, and waiting would look like a container without new values.
-        Err(full @ RequestError::Busy { .. }) => return Err(full.response()),
+        Err(full @ RequestError::Busy { .. }) => {
+            let info = "too many watches at the container's node (request.observers_max)".to_owned();
+            return Err(ResponsePrimitive { info, ..full.response() });
+        }
         opened => watch.wait_or_fail(opened)?,
     }
     Ok(LiveStream::new(stream::unfold(watch, |mut watch| async {
