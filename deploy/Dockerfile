@@ -1,7 +1,7 @@
 # The images of Banyan: `node` has banyan (node, gateway and ctl), `edge` has banyan-edge.
 #
-#     docker build -f deploy/Dockerfile --target node -t banyan:0.3.0 .
-#     docker build -f deploy/Dockerfile --target edge -t banyan-edge:0.3.0 .
+#     docker build -f deploy/Dockerfile --target node -t banyan:0.4.0 .
+#     docker build -f deploy/Dockerfile --target edge -t banyan-edge:0.4.0 .
 #
 # `--platform linux/arm64` makes them for that machine. No line names a frontend (`syntax=`): what every engine has will do.
 
@@ -45,7 +45,7 @@ COPY --from=build /programs /programs
 RUN assemble /programs/banyan /node && assemble /programs/banyan-edge /edge
 
 FROM scratch AS node
-ARG VERSION=0.3.0
+ARG VERSION=0.4.0
 LABEL org.opencontainers.image.title="banyan" \
       org.opencontainers.image.description="Node, gateway and ctl of Banyan, a replicated ETSI M2M Service Capability Layer" \
       org.opencontainers.image.version="$VERSION" \
@@ -56,7 +56,7 @@ USER 65532:65532
 ENTRYPOINT ["/usr/bin/banyan"]
 
 FROM scratch AS edge
-ARG VERSION=0.3.0
+ARG VERSION=0.4.0
 LABEL org.opencontainers.image.title="banyan-edge" \
       org.opencontainers.image.description="Edge of Banyan, a replicated ETSI M2M Service Capability Layer" \
       org.opencontainers.image.version="$VERSION" \

@@ -288,7 +288,7 @@ edge:
       annotations: {}
       # @schema {free: service}
       # -- Any other field of its spec, as of `edge.service.spec`. All requests of a device's session have to reach the same edge: keep
-      # `sessionAffinity`.
+      # `sessionAffinity`, except on AWS, which rejects it (use `values-aws.yaml`).
       spec: {sessionAffinity: ClientIP}
   # So has MQTT.
   mqtt:
@@ -296,6 +296,9 @@ edge:
     enabled: false
     # -- Plain MQTT at port 1883, too. Passwords and tokens can be read on the way there.
     plaintext: false
+    # -- Adds the cluster-internal Service `...-mqtt-ingress` with the plaintext port `mqtt`, to which an Ingress can route MQTT over WebSocket.
+    # The public Service does not get this port, and the port never expects the PROXY protocol.
+    ingress: false
     # -- The load balancer of the Service sends the clients' addresses by the PROXY protocol. Most need an annotation for that.
     proxyProtocol: false
     service:
@@ -322,7 +325,8 @@ edge:
       # -- Its annotations.
       annotations: {}
       # @schema {free: service}
-      # -- Any other field of its spec, as of `edge.service.spec`. A session of DTLS lives at one edge: keep `sessionAffinity`.
+      # -- Any other field of its spec, as of `edge.service.spec`. A session of DTLS lives at one edge: keep `sessionAffinity`, except
+      # on AWS, which rejects it (use `values-aws.yaml`).
       spec: {sessionAffinity: ClientIP}
   service:
     # @schema {enum: [ClusterIP, NodePort, LoadBalancer]}

@@ -119,6 +119,27 @@ def test_all_requests_of_a_device_reach_one_edge():
     assert service["spec"]["sessionAffinity"] == "ClientIP"
 
 
+def test_the_aws_profile_leaves_no_load_balancer_with_session_affinity():
+    """The AWS cloud provider gives such a Service no address."""
+    values = yaml.safe_load((render.CHART / "values-aws.yaml").read_text())
+    values["edge"]["open"] = True
+    values["edge"]["devices"] |= {"enabled": True, "udp": True}
+    values["edge"]["coap"] |= {"enabled": True}
+    objects = render.render(values)
+    for service in (objects[f"Service/banyan-{name}"] for name in ("devices", "devices-udp", "coap")):
+        assert service["spec"]["sessionAffinity"] == "None"
+        assert "stickiness.type=source_ip" in "".join(service["metadata"]["annotations"].values())
+
+
+def test_an_ingress_reaches_mqtt_at_a_port_that_is_not_public():
+    objects = render.render({"edge": {"mqtt": {"enabled": True, "ingress": True, "proxyProtocol": True}}})
+    internal, public = objects["Service/banyan-mqtt-ingress"]["spec"], objects["Service/banyan-mqtt"]["spec"]
+    assert (internal["type"], [port["name"] for port in internal["ports"]]) == ("ClusterIP", ["mqtt"])
+    assert [port["name"] for port in public["ports"]] == ["mqtts"]
+    settings = objects["ConfigMap/banyan-edge"]["data"]["edge.toml"]
+    assert ":1883" in settings and "proxy_protocol_tls_only = true" in settings
+
+
 def test_notes_name_what_is_there(name, objects):
     text = render.files(render.values_of(name))["banyan/templates/NOTES.txt"]
     named = re.findall(r"(statefulset|service)/([\w-]+)", text)

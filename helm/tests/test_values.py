@@ -69,6 +69,7 @@ CONTRADICTIONS = [
     ("keys.enabled", {"edge": {"mid": {"psk": True}}, "keys": {"enabled": False}}),
     ("keys.enabled", {"edge": {"devices": {"enabled": True}}, "keys": {"enabled": False}}),
     ("edge.devices.plaintext", {"edge": {"devices": {"enabled": True}, "https": {"enabled": False}}}),
+    ("edge.mqtt.ingress", {"edge": {"mqtt": {"enabled": True, "ingress": True, "plaintext": True, "proxyProtocol": True}}}),
     ("edge.mqtt.plaintext", {"edge": {"mqtt": {"enabled": True}, "https": {"enabled": False}}}),
     ("edge.autoscaling.minReplicas", {"edge": {"autoscaling": {"minReplicas": 11}}}),
     ("edge.terminationGracePeriodSeconds", {"edge": {"config": {"drain_timeout_ms": 60000}, "terminationGracePeriodSeconds": 30}}),

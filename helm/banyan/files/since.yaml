@@ -39,6 +39,7 @@ edge:
   devices.wake_password: 0.3.0
   devices.wake_user: 0.3.0
   egress.reach=private: 0.3.0
+  limits.identity_watches_max: 0.4.0
   limits.streams_max: 0.3.0
   mid.links: 0.2.0
   mqtt.ignored_topics: 0.3.0
@@ -47,12 +48,17 @@ edge:
   mqtt.listen_tls: 0.3.0
   mqtt.packet_bytes_max: 0.3.0
   mqtt.proxy_protocol: 0.3.0
+  mqtt.proxy_protocol_tls_only: 0.4.0
   mqtt.subscriptions_max: 0.3.0
   mqtt.topics.from: 0.3.0
   mqtt.topics.to: 0.3.0
   onem2m.enabled: 0.3.0
   onem2m.id: 0.3.0
   onem2m.name: 0.3.0
+  onem2m.own_names: 0.4.0
+  onem2m.provider: 0.4.0
+  onem2m.reveal_resources: 0.4.0
   onem2m.without_rights: 0.3.0
   plain_forms: 0.3.0
   text_content: 0.2.0
+  tls.client_certificate_optional: 0.4.0

@@ -56,6 +56,11 @@
 {{- if and (dig "mqtt" "enabled" false $edge) (not (or $edge.https.enabled $edge.mqtt.plaintext)) -}}
 {{- $wrong = append $wrong "edge.mqtt.plaintext: needed without edge.https.enabled" -}}
 {{- end -}}
+{{- with $edge.mqtt -}}
+{{- if and .enabled .ingress .plaintext .proxyProtocol -}}
+{{- $wrong = append $wrong "edge.mqtt.ingress: an Ingress sends no PROXY header, but port 1883 needs one with edge.mqtt.plaintext and edge.mqtt.proxyProtocol; turn one of them off" -}}
+{{- end -}}
+{{- end -}}
 {{- if and (or $edge.ingress.enabled $edge.httpRoute.enabled) (not .Values.scl.hosts) -}}
 {{- $wrong = append $wrong "scl.hosts: needed by edge.ingress and edge.httpRoute" -}}
 {{- end -}}

@@ -47,10 +47,8 @@ spec:
   policyTypes: [Ingress, Egress]
   ingress:
     - ports:
-        {{- range include "banyan.edgeServices" $ | fromJsonArray }}
-        {{- range .ports }}
+        {{- range include "banyan.edgeContainerPorts" $ | fromJsonArray }}
         - {port: {{ .containerPort }}, protocol: {{ .protocol }}}
-        {{- end }}
         {{- end }}
       {{- with .edgeFrom }}
       {{- /* `helm test` goes by way of an edge. */}}

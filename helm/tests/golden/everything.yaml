@@ -9,9 +9,9 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     grafana_dashboard: '1'
-    helm.sh/chart: banyan-0.3.0
+    helm.sh/chart: banyan-0.4.0
     team: metering
   name: banyan-dashboard-cluster
   namespace: scl
@@ -27,9 +27,9 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     grafana_dashboard: '1'
-    helm.sh/chart: banyan-0.3.0
+    helm.sh/chart: banyan-0.4.0
     team: metering
   name: banyan-dashboard-edges
   namespace: scl
@@ -45,9 +45,9 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     grafana_dashboard: '1'
-    helm.sh/chart: banyan-0.3.0
+    helm.sh/chart: banyan-0.4.0
     team: metering
   name: banyan-dashboard-shard
   namespace: scl
@@ -63,9 +63,9 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     grafana_dashboard: '1'
-    helm.sh/chart: banyan-0.3.0
+    helm.sh/chart: banyan-0.4.0
     team: metering
   name: banyan-dashboard-storage
   namespace: scl
@@ -138,7 +138,6 @@ data:
     serial = "0b"
 
     [mqtt]
-    listen = "0.0.0.0:1883"
     listen_tls = "0.0.0.0:8883"
     proxy_protocol = true
 
@@ -165,8 +164,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
     team: metering
   name: banyan-edge
   namespace: scl
@@ -216,8 +215,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
     team: metering
   name: banyan-node
   namespace: scl
@@ -236,8 +235,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
     team: metering
   name: banyan-backup
   namespace: scl
@@ -288,7 +287,7 @@ spec:
                   name: bucket
             - name: SSL_CERT_FILE
               value: /roots/ca.crt
-            image: banyan:0.3.0
+            image: banyan:0.4.0
             imagePullPolicy: IfNotPresent
             name: verify
             resources:
@@ -350,7 +349,7 @@ spec:
               value: '30'
             - name: SSL_CERT_FILE
               value: /roots/ca.crt
-            image: banyan:0.3.0
+            image: banyan:0.4.0
             imagePullPolicy: IfNotPresent
             name: backup
             resources:
@@ -406,8 +405,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
     team: metering
   name: banyan-edge
   namespace: scl
@@ -426,7 +425,7 @@ spec:
   template:
     metadata:
       annotations:
-        checksum/config: deaa459a157f4bfdd30a2bac73bed04178afe387a603df50e5b071da54ab1ea6
+        checksum/config: 672a8f6162c40b8c10ff0cd29a2dfb0f9d368b779654c04f2945ae07879c3cfb
       labels:
         app.kubernetes.io/component: edge
         app.kubernetes.io/instance: banyan
@@ -452,7 +451,7 @@ spec:
         env:
         - name: RUST_LOG
           value: info
-        image: banyan-edge:0.3.0
+        image: banyan-edge:0.4.0
         imagePullPolicy: IfNotPresent
         lifecycle:
           preStop:
@@ -496,9 +495,6 @@ spec:
           protocol: UDP
         - containerPort: 8883
           name: mqtts
-          protocol: TCP
-        - containerPort: 1883
-          name: mqtt
           protocol: TCP
         - containerPort: 5684
           name: coap-dtls
@@ -621,8 +617,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
     team: metering
   name: banyan-edge
   namespace: scl
@@ -647,8 +643,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
     team: metering
   name: banyan-edge
   namespace: scl
@@ -685,8 +681,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
     team: metering
   name: banyan-edge
   namespace: scl
@@ -729,8 +725,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
     team: metering
   name: banyan-leave
   namespace: scl
@@ -772,7 +768,7 @@ spec:
           value: '30'
         - name: SSL_CERT_FILE
           value: /roots/ca.crt
-        image: banyan:0.3.0
+        image: banyan:0.4.0
         imagePullPolicy: IfNotPresent
         name: leave
         resources:
@@ -831,8 +827,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
     team: metering
   name: banyan-secrets
   namespace: scl
@@ -875,7 +871,7 @@ spec:
           value: info
         - name: SSL_CERT_FILE
           value: /roots/ca.crt
-        image: banyan:0.3.0
+        image: banyan:0.4.0
         imagePullPolicy: IfNotPresent
         name: secrets
         resources:
@@ -923,8 +919,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
     team: metering
   name: banyan-edge
   namespace: scl
@@ -960,8 +956,6 @@ spec:
       protocol: UDP
     - port: 8883
       protocol: TCP
-    - port: 1883
-      protocol: TCP
     - port: 5684
       protocol: UDP
     - port: 5683
@@ -990,8 +984,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
     team: metering
   name: banyan-jobs
   namespace: scl
@@ -1023,8 +1017,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
     team: metering
   name: banyan-node
   namespace: scl
@@ -1081,8 +1075,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
     team: metering
   name: banyan-test
   namespace: scl
@@ -1110,7 +1104,7 @@ spec:
       value: '30'
     - name: SSL_CERT_FILE
       value: /roots/ca.crt
-    image: banyan:0.3.0
+    image: banyan:0.4.0
     imagePullPolicy: IfNotPresent
     name: test
     resources:
@@ -1165,8 +1159,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
     team: metering
   name: banyan-edge
   namespace: scl
@@ -1187,8 +1181,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
     team: metering
   name: banyan-node
   namespace: scl
@@ -1210,8 +1204,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
     release: prometheus
     team: metering
   name: banyan-alerts
@@ -1231,8 +1225,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
     team: metering
   name: banyan-secrets
   namespace: scl
@@ -1268,8 +1262,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
     team: metering
   name: banyan-secrets
   namespace: scl
@@ -1293,8 +1287,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
     team: metering
   name: banyan-coap
   namespace: scl
@@ -1329,8 +1323,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
     team: metering
   name: banyan-devices
   namespace: scl
@@ -1361,8 +1355,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
     team: metering
   name: banyan-devices-udp
   namespace: scl
@@ -1393,8 +1387,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
     team: metering
   name: banyan-edge
   namespace: scl
@@ -1435,8 +1429,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
     team: metering
   name: banyan-edge-metrics
   namespace: scl
@@ -1462,8 +1456,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
     team: metering
   name: banyan-mid
   namespace: scl
@@ -1499,8 +1493,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
     team: metering
   name: banyan-mqtt
   namespace: scl
@@ -1513,10 +1507,6 @@ spec:
     port: 8883
     protocol: TCP
     targetPort: mqtts
-  - name: mqtt
-    port: 1883
-    protocol: TCP
-    targetPort: mqtt
   selector:
     app.kubernetes.io/component: edge
     app.kubernetes.io/instance: banyan
@@ -1532,8 +1522,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
     team: metering
   name: banyan-nodes
   namespace: scl
@@ -1556,8 +1546,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
     team: metering
   name: banyan-peers
   namespace: scl
@@ -1586,8 +1576,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
     team: metering
   name: banyan-edge
   namespace: scl
@@ -1604,8 +1594,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
     team: metering
   name: banyan-node
   namespace: scl
@@ -1624,8 +1614,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
     team: metering
   name: banyan-secrets
   namespace: scl
@@ -1639,8 +1629,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
     release: prometheus
     team: metering
   name: banyan-edge
@@ -1670,8 +1660,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
     release: prometheus
     team: metering
   name: banyan-node
@@ -1701,8 +1691,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
     team: metering
   name: banyan-node
   namespace: scl
@@ -1775,7 +1765,7 @@ spec:
         envFrom:
         - configMapRef:
             name: more
-        image: banyan:0.3.0
+        image: banyan:0.4.0
         imagePullPolicy: IfNotPresent
         livenessProbe:
           failureThreshold: 6

@@ -31,8 +31,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
   name: banyan-edge
   namespace: scl
 ---
@@ -63,8 +63,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
   name: banyan-node
   namespace: scl
 ---
@@ -77,8 +77,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
   name: banyan-edge
   namespace: scl
 spec:
@@ -124,7 +124,7 @@ spec:
         env:
         - name: RUST_LOG
           value: info
-        image: banyan-edge:0.3.0
+        image: banyan-edge:0.4.0
         imagePullPolicy: IfNotPresent
         lifecycle:
           preStop:
@@ -224,8 +224,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
   name: banyan-leave
   namespace: scl
 spec:
@@ -260,7 +260,7 @@ spec:
           value: /etc/banyan/tls/tls.key
         - name: BANYAN_CONNECT_SECONDS
           value: '30'
-        image: banyan:0.3.0
+        image: banyan:0.4.0
         imagePullPolicy: IfNotPresent
         name: leave
         resources:
@@ -308,8 +308,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
   name: banyan-secrets
   namespace: scl
 spec:
@@ -344,7 +344,7 @@ spec:
         env:
         - name: RUST_LOG
           value: info
-        image: banyan:0.3.0
+        image: banyan:0.4.0
         imagePullPolicy: IfNotPresent
         name: secrets
         resources:
@@ -382,8 +382,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
   name: banyan-test
   namespace: scl
 spec:
@@ -408,7 +408,7 @@ spec:
       value: /etc/banyan/tls/tls.key
     - name: BANYAN_CONNECT_SECONDS
       value: '30'
-    image: banyan:0.3.0
+    image: banyan:0.4.0
     imagePullPolicy: IfNotPresent
     name: test
     resources:
@@ -452,8 +452,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
   name: banyan-edge
   namespace: scl
 spec:
@@ -473,8 +473,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
   name: banyan-node
   namespace: scl
 spec:
@@ -498,8 +498,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
   name: banyan-secrets
   namespace: scl
 rules:
@@ -535,8 +535,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
   name: banyan-secrets
   namespace: scl
 roleRef:
@@ -557,8 +557,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
   name: banyan-edge
   namespace: scl
 spec:
@@ -583,8 +583,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
   name: banyan-nodes
   namespace: scl
 spec:
@@ -606,8 +606,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
   name: banyan-peers
   namespace: scl
 spec:
@@ -635,8 +635,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
   name: banyan-edge
   namespace: scl
 ---
@@ -650,8 +650,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
   name: banyan-node
   namespace: scl
 ---
@@ -669,8 +669,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
   name: banyan-secrets
   namespace: scl
 ---
@@ -683,8 +683,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: banyan-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
   name: banyan-node
   namespace: scl
 spec:
@@ -763,7 +763,7 @@ spec:
             secretKeyRef:
               key: AWS_SECRET_ACCESS_KEY
               name: bucket
-        image: banyan:0.3.0
+        image: banyan:0.4.0
         imagePullPolicy: IfNotPresent
         livenessProbe:
           failureThreshold: 6

@@ -54,7 +54,6 @@ edge:
     service: {annotations: {example.com/lb: sticky}, spec: {loadBalancerSourceRanges: [10.0.0.0/8]}}
   mqtt:
     enabled: true
-    plaintext: true
     proxyProtocol: true
     service: {annotations: {example.com/lb: proxy}, spec: {loadBalancerSourceRanges: [10.0.0.0/8]}}
   coap:

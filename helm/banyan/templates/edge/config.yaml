@@ -56,7 +56,8 @@
 {{- if dig "mqtt" "enabled" false $edge -}}
 {{- $mqtt := dict "proxy_protocol" $edge.mqtt.proxyProtocol -}}
 {{- if $edge.https.enabled -}}{{- $_ := set $mqtt "listen_tls" (printf "%s:8883" .Values.listenAddress) -}}{{- end -}}
-{{- if $edge.mqtt.plaintext -}}
+{{- if and $edge.mqtt.ingress $edge.mqtt.proxyProtocol -}}{{- $_ := set $mqtt "proxy_protocol_tls_only" true -}}{{- end -}}
+{{- if or $edge.mqtt.plaintext $edge.mqtt.ingress -}}
 {{- $_ := set $mqtt "listen" (printf "%s:1883" .Values.listenAddress) -}}
 {{- $_ := set $settings "plaintext_anywhere" true -}}
 {{- $_ := set $settings "plaintext_credentials" true -}}

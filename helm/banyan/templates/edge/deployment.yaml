@@ -58,10 +58,8 @@ spec:
             {{- toYaml . | nindent 12 }}
           {{- end }}
           ports:
-            {{- range include "banyan.edgeServices" . | fromJsonArray }}
-            {{- range .ports }}
+            {{- range include "banyan.edgeContainerPorts" . | fromJsonArray }}
             - {name: {{ .name }}, containerPort: {{ .containerPort }}, protocol: {{ .protocol }}}
-            {{- end }}
             {{- end }}
             - {name: admin, containerPort: 9091}
           {{- with int $seconds.preStop }}

@@ -67,10 +67,15 @@
 {{- if $edge.https.enabled -}}
 {{- $ports = append $ports (dict "name" "mqtts" "port" 8883 "containerPort" 8883 "protocol" "TCP") -}}
 {{- end -}}
+{{- $plain := dict "name" "mqtt" "port" 1883 "containerPort" 1883 "protocol" "TCP" -}}
 {{- if $edge.mqtt.plaintext -}}
-{{- $ports = append $ports (dict "name" "mqtt" "port" 1883 "containerPort" 1883 "protocol" "TCP") -}}
+{{- $ports = append $ports $plain -}}
 {{- end -}}
 {{- $services = append $services (dict "name" "mqtt" "service" $edge.mqtt.service "ports" $ports) -}}
+{{- if $edge.mqtt.ingress -}}
+{{- $internal := dict "type" "ClusterIP" "spec" dict -}}
+{{- $services = append $services (dict "name" "mqtt-ingress" "service" $internal "ports" (list $plain)) -}}
+{{- end -}}
 {{- end -}}
 {{- if dig "coap" "enabled" false $edge -}}
 {{- $ports := list (dict "name" "coap-dtls" "port" 5684 "containerPort" 5684 "protocol" "UDP") -}}
@@ -80,6 +85,13 @@
 {{- $services = append $services (dict "name" "coap" "service" $edge.coap.service "ports" $ports) -}}
 {{- end -}}
 {{- toJson $services -}}
+{{- end -}}
+
+{{/* The ports of all these Services, each once. */}}
+{{- define "banyan.edgeContainerPorts" -}}
+{{- $ports := list -}}
+{{- range include "banyan.edgeServices" . | fromJsonArray }}{{ $ports = concat $ports .ports }}{{ end -}}
+{{- toJson (uniq $ports) -}}
 {{- end -}}
 
 {{- if .Values.edge.enabled }}
