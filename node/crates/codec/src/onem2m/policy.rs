@@ -115,6 +115,9 @@ impl Dialect<'_> {
     pub fn localize_rules(&self, provider: &str, policy: &mut Representation) {
         for (_, extra, permissions) in HALVES {
             let Some(mut rules) = policy::read(policy, extra) else { continue };
+            if !rules.iter().flat_map(|rule| &rule.originators).any(|one| id::provider_of(one).is_some()) {
+                continue;
+            }
             for rule in &mut rules {
                 let sent = std::mem::take(&mut rule.originators);
                 rule.originators = sent.into_iter().flat_map(|one| self.localized(provider, one)).collect();
