@@ -125,6 +125,8 @@ class Edge(Program):
 class ClusterTest(unittest.TestCase):
     """The tests of a class share a node, and an edge that stays."""
 
+    edge_settings = ""
+
     @classmethod
     def setUpClass(cls):
         cls.folder = Path(cls.enterClassContext(tempfile.TemporaryDirectory()))
@@ -143,7 +145,7 @@ class ClusterTest(unittest.TestCase):
         cls.node_program = Program(cls.folder, "node", settings)
         cls.addClassCleanup(cls.node_program.kill)
         cls.node_program.wait_until_ready()
-        cls.edge = Edge(cls.folder, cls.node, is_open=True)
+        cls.edge = Edge(cls.folder, cls.node, is_open=True, settings=cls.edge_settings)
         cls.addClassCleanup(cls.edge.kill)
         cls.edge.wait_until_ready()
 

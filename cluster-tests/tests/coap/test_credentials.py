@@ -19,6 +19,9 @@ def keys(**entries):
 
 
 class Observations(ClusterTest):
+    # The shared edge is open, so it would resume any observer.
+    edge_settings = "egress.slots = 0"
+
     def token(self, name, *options):
         return re.search(r"bny_[\w-]+", self.ctl("token", "create", "--for", name, *options))[0]
 
@@ -67,6 +70,7 @@ class Observations(ClusterTest):
 
     def test_another_edge_resumes_an_observation_only_while_its_token_is_valid(self):
         first = self.another_edge(is_open=False)
+        self.another_edge(is_open=False)
         observers = {}
         for name in ("valid", "invalid"):
             instances, token = self.container(name), self.token(name)

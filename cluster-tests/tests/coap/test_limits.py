@@ -15,6 +15,9 @@ RATE = 5
 
 
 class Rates(ClusterTest):
+    # The shared edge has no limits, so it must not send the notifications.
+    edge_settings = "egress.slots = 0"
+
     def test_a_rate_limit_does_not_cancel_an_observation(self):
         instances = self.container("limited")
         peer = Peer(self, self.another_edge(settings=f"limits.identity_requests_per_second = {RATE}").coap)
@@ -30,7 +33,9 @@ class Rates(ClusterTest):
             received[notification.mid] = notification.payload.decode()
         self.assertEqual(list(received.values()), values)
         # A request to observe does count.
-        wait_for("4.29", lambda: any(peer.exchange(message(GET, target, observe=0)).code == Code.TOO_MANY_REQUESTS for _ in range(20)))
+        for _ in range(10 * RATE):
+            peer.send(message(GET, target, observe=0))
+        self.assertIn(Code.TOO_MANY_REQUESTS, (peer.receive().code for _ in range(10 * RATE)))
 
     def test_lwm2m_requests_and_notifications_are_limited(self):
         edge = self.another_edge(settings=f"limits.identity_requests_per_second = {RATE}")

@@ -130,6 +130,8 @@ impl Observers {
         let is_empty = instances.is_some() && response.code == Code::NOT_FOUND;
         let link = link.proved().await.ok().filter(|_| response.code.is_success() || is_empty);
         let Some(link) = link else { return answer };
+        let responded = CancellationToken::new();
+        let responding = responded.clone().drop_guard();
         let observation = self.insert(Observation {
             contact,
             subscription: Mutex::default(),
@@ -137,6 +139,7 @@ impl Observers {
             entity,
             credential: self.guard.watch(&credential),
             stop: CancellationToken::new(),
+            responded: Some(responded),
             progress: Progress::new(link, state_of(response)),
         });
         if self.subscribe(&target, &observation, &newest).await {
@@ -147,6 +150,11 @@ impl Observers {
         } else {
             self.remove(&observation);
         }
+        let on_sent = answer.on_sent.take();
+        answer.on_sent = Some(Box::new(move || {
+            drop(responding);
+            on_sent.into_iter().for_each(|on_sent| on_sent());
+        }));
         answer
     }
 

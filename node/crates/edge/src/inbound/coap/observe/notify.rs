@@ -129,6 +129,7 @@ impl Observers {
             credential: self.guard.watch(&contact.credential),
             subscription: Mutex::new(self.tree.scl.local_path(&job.subscription)),
             stop: CancellationToken::new(),
+            responded: None,
             progress: Progress::new(link, Bytes::new()),
             contact,
             token,
@@ -210,6 +211,12 @@ impl Observers {
         awaits_peer: Arc<Notify>,
     ) -> Result<(), Failure> {
         let sending = async {
+            if let Some(responded) = &observation.responded
+                && !responded.is_cancelled()
+            {
+                awaits_peer.notify_one();
+                responded.cancelled().await;
+            }
             for instance in instances {
                 self.send(&observation, instance.as_deref(), is_last, &awaits_peer).await?;
                 observation.progress.lock().last_instance = instance;
