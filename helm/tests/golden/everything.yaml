@@ -138,8 +138,9 @@ data:
     serial = "0b"
 
     [mqtt]
+    listen = "0.0.0.0:1883"
     listen_tls = "0.0.0.0:8883"
-    proxy_protocol = true
+    proxy_protocol = false
 
     [[mqtt.topics]]
     from = "tele/+/SENSOR"
@@ -425,7 +426,7 @@ spec:
   template:
     metadata:
       annotations:
-        checksum/config: 672a8f6162c40b8c10ff0cd29a2dfb0f9d368b779654c04f2945ae07879c3cfb
+        checksum/config: 943547ff7e7feea725dd1adb08dfdee47f36a33cab171d04eaf9c2b7250813cb
       labels:
         app.kubernetes.io/component: edge
         app.kubernetes.io/instance: banyan
@@ -495,6 +496,9 @@ spec:
           protocol: UDP
         - containerPort: 8883
           name: mqtts
+          protocol: TCP
+        - containerPort: 1883
+          name: mqtt
           protocol: TCP
         - containerPort: 5684
           name: coap-dtls
@@ -955,6 +959,8 @@ spec:
     - port: 3478
       protocol: UDP
     - port: 8883
+      protocol: TCP
+    - port: 1883
       protocol: TCP
     - port: 5684
       protocol: UDP
@@ -1507,6 +1513,10 @@ spec:
     port: 8883
     protocol: TCP
     targetPort: mqtts
+  - name: mqtt
+    port: 1883
+    protocol: TCP
+    targetPort: mqtt
   selector:
     app.kubernetes.io/component: edge
     app.kubernetes.io/instance: banyan

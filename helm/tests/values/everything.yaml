@@ -54,7 +54,7 @@ edge:
     service: {annotations: {example.com/lb: sticky}, spec: {loadBalancerSourceRanges: [10.0.0.0/8]}}
   mqtt:
     enabled: true
-    proxyProtocol: true
+    plaintext: true
     service: {annotations: {example.com/lb: proxy}, spec: {loadBalancerSourceRanges: [10.0.0.0/8]}}
   coap:
     enabled: true
