@@ -8,6 +8,7 @@ mod certificates;
 mod old_suites;
 pub(crate) mod openssl_context;
 mod reloading;
+mod revocation;
 mod unverified;
 
 pub use certificate_channel::{CertificateChannel, Owners};

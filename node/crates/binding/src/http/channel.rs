@@ -47,13 +47,14 @@ impl Channel for Plain {
 
 impl Channel for ReloadingTls {
     fn accept(&self, socket: TcpStream, address: SocketAddr) -> AcceptFuture<'_> {
+        let revocations = self.watch_revocations();
         let acceptor = TlsAcceptor::from(self.current());
         Box::pin(async move {
             let stream = acceptor.accept(socket).await?;
             let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
             let certificates = certificates.iter().map(|one| one.clone().into_owned()).collect();
             let peer = Peer { address, certificates, secure: true, session: None };
-            Ok((Box::new(stream) as Box<dyn Stream>, peer))
+            Ok((revocations.guard(stream, &peer.certificates)?, peer))
         })
     }
 }

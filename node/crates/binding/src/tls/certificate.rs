@@ -6,11 +6,13 @@
 pub use crate::renamed::tls::certificate::*;
 
 use aws_lc_rs::digest;
-use rustls::pki_types::CertificateDer;
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
 use x509_parser::{
     certificate::X509Certificate,
     extensions::GeneralName,
+    nom,
     prelude::{FromDer, X509Error},
+    revocation_list::CertificateRevocationList,
 };
 
 /// A verified certificate that cannot be parsed.
@@ -82,6 +84,31 @@ pub fn sha256(certificate: &CertificateDer<'_>) -> [u8; 32] {
     octets
 }
 
+/// The issuer and the serial number, by which a revocation list names a certificate.
+#[derive(PartialEq, Eq, Hash, Debug)]
+pub(super) struct CertificateId {
+    issuer: Vec<u8>,
+    serial: Vec<u8>,
+}
+
+pub(super) fn id(certificate: &CertificateDer<'_>) -> Result<CertificateId, CertificateError> {
+    let certificate = parse(certificate)?;
+    Ok(CertificateId {
+        issuer: certificate.issuer().as_raw().to_vec(),
+        serial: certificate.raw_serial().to_vec(),
+    })
+}
+
+/// Returns the certificates that a revocation list names.
+pub(super) fn revoked_by(
+    list: &CertificateRevocationListDer<'_>,
+) -> Result<Vec<CertificateId>, CertificateError> {
+    let (_, list) = CertificateRevocationList::from_der(list).map_err(unreadable)?;
+    let id =
+        |serial: &[u8]| CertificateId { issuer: list.issuer().as_raw().to_vec(), serial: serial.to_vec() };
+    Ok(list.iter_revoked_certificates().map(|revoked| id(revoked.raw_serial())).collect())
+}
+
 fn names(
     certificate: &CertificateDer<'_>,
     wanted: impl Fn(&GeneralName<'_>) -> Option<String>,
@@ -94,13 +121,14 @@ fn names(
 }
 
 fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, CertificateError> {
-    match X509Certificate::from_der(certificate) {
-        Ok((_, certificate)) => Ok(certificate),
-        Err(failure) => Err(CertificateError(match failure {
-            x509_parser::nom::Err::Error(why) | x509_parser::nom::Err::Failure(why) => why,
-            x509_parser::nom::Err::Incomplete(_) => X509Error::InvalidCertificate,
-        })),
-    }
+    X509Certificate::from_der(certificate).map(|(_, certificate)| certificate).map_err(unreadable)
+}
+
+fn unreadable(failure: nom::Err<X509Error>) -> CertificateError {
+    CertificateError(match failure {
+        nom::Err::Error(why) | nom::Err::Failure(why) => why,
+        nom::Err::Incomplete(_) => X509Error::InvalidCertificate,
+    })
 }
 
 #[cfg(test)]

@@ -40,6 +40,7 @@ impl<O: Owners> CertificateChannel<O> {
     }
 
     async fn handshake(&self, socket: TcpStream, address: SocketAddr) -> io::Result<(Box<dyn Stream>, Peer)> {
+        let revocations = self.tls.watch_revocations();
         let stream = TlsAcceptor::from(self.tls.current()).accept(socket).await?;
         let connection = stream.get_ref().1;
         let certificates = connection.peer_certificates().unwrap_or_default();
@@ -52,7 +53,7 @@ impl<O: Owners> CertificateChannel<O> {
         let certificates = certificates.iter().map(|one| one.clone().into_owned()).collect();
         let session = Arc::new(Session::new(owner, Key::new(*secret)));
         let peer = Peer { address, certificates, secure: true, session: Some(session) };
-        Ok((Box::new(stream), peer))
+        Ok((revocations.guard(stream, &peer.certificates)?, peer))
     }
 }
 

@@ -35,7 +35,7 @@ const SUITES: &str = "ECDHE-ECDSA-AES128-GCM-SHA256:ECDHE-RSA-AES128-GCM-SHA256:
 
 /// The HTTPS channel of [`ReloadingTls`](super::ReloadingTls) with older suites of TLS 1.2.
 #[derive(Debug)]
-pub struct OldSuites(ReloadingFiles<Server>);
+pub struct OldSuites(Arc<ReloadingFiles<Server>>);
 
 #[derive(Debug)]
 struct Server {
@@ -67,6 +67,7 @@ impl OldSuites {
     }
 
     async fn handshake(&self, socket: TcpStream, address: SocketAddr) -> io::Result<(Box<dyn Stream>, Peer)> {
+        let revocations = self.0.watch_revocations();
         let server = self.0.current();
         let mut stream = SslStream::new(Ssl::new(&server.context)?, socket)?;
         let accepted = Pin::new(&mut stream).accept().await;
@@ -84,8 +85,8 @@ impl OldSuites {
                 certificates.split_first().ok_or_else(|| io::Error::other("no certificate"))?;
             verifier.verify_client_cert(leaf, further, UnixTime::now()).map_err(io::Error::other)?;
         }
-        let peer = Peer { address, certificates, secure: true, session: None };
-        Ok((Box::new(stream), peer))
+        let stream = revocations.guard(stream, &certificates)?;
+        Ok((stream, Peer { address, certificates, secure: true, session: None }))
     }
 }
 

@@ -2,18 +2,34 @@
 //! certificate or revocation list needs no restart.
 //!
 //! If the changed files are invalid, the last valid ones stay in use until the files change again; files that exist and
-//! cannot be read at the moment are tried again with the next connection. Existing connections are not affected. TLS
-//! sessions made with earlier files are not resumed, since their certificates would not be checked against the new
-//! revocation lists.
+//! cannot be read at the moment are tried again with the next connection. Existing connections stay open unless their
+//! certificate is revoked. TLS sessions made with earlier files are not resumed, since their certificates would not be
+//! checked against the new revocation lists.
 
-use super::{ClientAuth, ClientFiles, KeyFiles, ServerConfig, TlsError, server, server_for};
+use super::{
+    ClientAuth, ClientFiles, KeyFiles, ServerConfig, TlsError,
+    certificate::{self, CertificateId},
+    revocation::RevocationWatch,
+    revocation_lists, server, server_for,
+};
 use parking_lot::Mutex;
 use rustls::{pki_types::pem, server::NoServerSessionStorage};
-use std::{fs, os::unix::fs::MetadataExt, sync::Arc, time::SystemTime};
+use std::{
+    collections::HashSet,
+    fs,
+    os::unix::fs::MetadataExt,
+    path::Path,
+    sync::{Arc, Once, Weak},
+    time::{Duration, SystemTime},
+};
+use tokio::{sync::watch, task::spawn_blocking, time::sleep};
+
+/// Interval at which the files of a listener with revocation lists are checked, even if nobody connects.
+const POLL_EVERY: Duration = Duration::from_millis(500);
 
 /// TLS configuration of a listener, from files that may be replaced at any time.
 #[derive(Debug)]
-pub struct ReloadingTls(ReloadingFiles<ServerConfig>);
+pub struct ReloadingTls(Arc<ReloadingFiles<ServerConfig>>);
 
 impl ReloadingTls {
     /// Reads the files.
@@ -49,6 +65,10 @@ impl ReloadingTls {
     pub fn current(&self) -> Arc<ServerConfig> {
         self.0.current()
     }
+
+    pub(crate) fn watch_revocations(&self) -> RevocationWatch {
+        self.0.watch_revocations()
+    }
 }
 
 /// Makes a configuration from the files.
@@ -61,6 +81,9 @@ pub(super) struct ReloadingFiles<T> {
     clients: Option<ClientFiles>,
     make: Make<T>,
     last: Mutex<LoadedFiles<T>>,
+    /// The revoked certificates, published whenever the files are read again.
+    revoked: watch::Sender<HashSet<CertificateId>>,
+    polling: Once,
 }
 
 #[derive(Debug)]
@@ -73,23 +96,60 @@ struct LoadedFiles<T> {
 /// Properties of a file that change when it is replaced or written: inode, size, time.
 type Stamp = (u64, u64, Option<SystemTime>);
 
-impl<T> ReloadingFiles<T> {
+impl<T: Send + Sync + 'static> ReloadingFiles<T> {
     pub(super) fn read(
         keys: KeyFiles,
         clients: Option<ClientFiles>,
         make: Make<T>,
-    ) -> Result<ReloadingFiles<T>, TlsError> {
+    ) -> Result<Arc<ReloadingFiles<T>>, TlsError> {
         // Stamps are taken before the files are read: a file that is replaced in between is read again.
         let tried = stamps(&keys, clients.as_ref());
         let config = make(&keys, clients.as_ref())?;
-        Ok(ReloadingFiles { keys, clients, make, last: Mutex::new(LoadedFiles { config, tried }) })
+        let last = Mutex::new(LoadedFiles { config, tried });
+        let revoked = watch::Sender::default();
+        Ok(Arc::new(ReloadingFiles { keys, clients, make, last, revoked, polling: Once::new() }))
+    }
+
+    /// Watches the revocation lists, if there are any. The first call starts the task that polls the files.
+    pub(super) fn watch_revocations(self: &Arc<Self>) -> RevocationWatch {
+        RevocationWatch(self.revocation_file().map(|_| {
+            self.polling.call_once(|| drop(tokio::spawn(Self::poll(Arc::downgrade(self)))));
+            self.revoked.subscribe()
+        }))
+    }
+
+    async fn poll(files: Weak<Self>) {
+        loop {
+            sleep(POLL_EVERY).await;
+            let Some(files) = files.upgrade() else { return };
+            if let Err(failure) = spawn_blocking(move || files.current()).await {
+                return tracing::warn!(%failure, "revocation lists are no longer polled");
+            }
+        }
+    }
+
+    fn revocation_file(&self) -> Option<&Path> {
+        self.clients.as_ref()?.revoked.as_deref()
+    }
+
+    fn reload(&self) -> Result<Arc<T>, TlsError> {
+        let config = (self.make)(&self.keys, self.clients.as_ref())?;
+        if let Some(file) = self.revocation_file() {
+            let mut revoked = HashSet::new();
+            for list in revocation_lists(file)? {
+                let unreadable = |source| TlsError::Unreadable { file: file.to_owned(), source };
+                revoked.extend(certificate::revoked_by(&list).map_err(unreadable)?);
+            }
+            self.revoked.send_replace(revoked);
+        }
+        Ok(config)
     }
 
     pub(super) fn current(&self) -> Arc<T> {
         let stamps = stamps(&self.keys, self.clients.as_ref());
         let mut last = self.last.lock();
         if stamps != last.tried {
-            match (self.make)(&self.keys, self.clients.as_ref()) {
+            match self.reload() {
                 Ok(config) => {
                     tracing::info!(certificate = %self.keys.certificate.display(), "TLS files were read again");
                     last.config = config;

@@ -5,9 +5,9 @@ use crate::{
     half_closed,
 };
 use banyan_binding::{
-    http::{Client, ClientConfig, Config, SendError, Server},
+    http::{Channel, Client, ClientConfig, Config, SendError, Server},
     identity::{Claims, Credential, Credentials, Identification, Identity, OpenMode, Peer},
-    tls::{self, ClientFiles, KeyFiles, ReloadingTls, TlsError},
+    tls::{self, ClientFiles, KeyFiles, OldSuites, ReloadingTls, TlsError},
 };
 use banyan_model::{Entity, Refusal, StatusCode};
 use banyan_test_certificates::{Factory, alt_names};
@@ -248,6 +248,46 @@ async fn a_revoked_client_does_not_come_back_by_an_old_session() {
     assert!(connected(&config, &bench).await.is_ok());
     factory.revoke(&[CLIENT]);
     assert!(connected(&config, &bench).await.is_err());
+}
+
+#[tokio::test]
+async fn a_revocation_closes_the_open_connections_of_that_certificate_only() {
+    let factory = factory();
+    factory.issue("other", CLIENT + 1, |_| {});
+    let clients = || Some(client_files(&factory, Some("crl.pem")));
+    let old_suites = Arc::new(OldSuites::read(files(&factory, "edge"), clients()).unwrap());
+    let channels: [Arc<dyn Channel>; 2] = [watched(&factory, clients()), old_suites];
+    for channel in channels {
+        factory.revoke(&[]);
+        let server = Server { channel, ..Server::default() };
+        let bench = Bench::start(server, Config::new(scl()), ByCertificate).await;
+        let mut open = Vec::new();
+        for name in ["client", "other"] {
+            let mut config = tls::client(&factory.path("ca.pem"), Some(&files(&factory, name))).unwrap();
+            Arc::make_mut(&mut config).alpn_protocols.clear();
+            let socket = TcpStream::connect(bench.address).await.unwrap();
+            let connecting = TlsConnector::from(config).connect("localhost".try_into().unwrap(), socket);
+            let (mut sender, connection) =
+                hyper::client::conn::http1::handshake(TokioIo::new(connecting.await.unwrap())).await.unwrap();
+            let connection = tokio::spawn(connection);
+            assert_eq!(status_over(&mut sender).await, 200);
+            open.push((sender, connection));
+        }
+        factory.revoke(&[CLIENT]);
+        let (_sender, revoked) = open.remove(0);
+        let closed = tokio::time::timeout(Duration::from_secs(10), revoked).await;
+        assert!(closed.is_ok(), "an idle connection is closed without a new handshake");
+        assert_eq!(status_over(&mut open[0].0).await, 200);
+    }
+}
+
+async fn status_over(sender: &mut hyper::client::conn::http1::SendRequest<Full<Bytes>>) -> u16 {
+    let request = http::Request::get("/m2m/scls").header("Host", "h").header("From", "a");
+    sender.ready().await.unwrap();
+    let response = sender.send_request(request.body(Full::default()).unwrap()).await.unwrap();
+    let status = response.status().as_u16();
+    response.into_body().collect().await.unwrap();
+    status
 }
 
 /// Sends a request over a new connection with this configuration.
