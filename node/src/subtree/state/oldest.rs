@@ -7,13 +7,14 @@
 
 use super::read_cache::RECORD_BYTES_MAX;
 use bytes::Bytes;
+use lru::LruCache;
 use parking_lot::Mutex;
-use std::{collections::HashMap, mem};
+use std::mem;
 
 /// Numbers of instances that the first search reads, and the last one.
 const FIRST: usize = 2;
 const MOST: usize = 16;
-/// Maximum octets of all instances; if there are more, all are forgotten.
+/// Maximum size of all instances. Beyond it, those that were used least recently are evicted.
 const BYTES_MAX: usize = 512 << 10;
 
 #[derive(Default)]
@@ -21,10 +22,15 @@ pub(crate) struct OldestInstances {
     cache: Mutex<Cache>,
 }
 
-#[derive(Default)]
 struct Cache {
-    by_key: HashMap<Vec<u8>, Lookup>,
+    by_key: LruCache<Vec<u8>, Lookup>,
     bytes: usize,
+}
+
+impl Default for Cache {
+    fn default() -> Cache {
+        Cache { by_key: LruCache::unbounded(), bytes: 0 }
+    }
 }
 
 /// The outcome of a lookup.
@@ -67,16 +73,17 @@ impl OldestInstances {
 impl Cache {
     fn put(&mut self, key: Vec<u8>, lookup: Lookup) {
         self.take(&key);
-        let size = size(&key, &lookup);
-        if self.bytes + size > BYTES_MAX {
-            *self = Cache::default();
+        self.bytes += size(&key, &lookup);
+        self.by_key.put(key, lookup);
+        while self.bytes > BYTES_MAX
+            && let Some((key, evicted)) = self.by_key.pop_lru()
+        {
+            self.bytes -= size(&key, &evicted);
         }
-        self.bytes += size;
-        self.by_key.insert(key, lookup);
     }
 
     fn take(&mut self, key: &[u8]) {
-        if let Some(lookup) = self.by_key.remove(key) {
+        if let Some(lookup) = self.by_key.pop(key) {
             self.bytes -= size(key, &lookup);
         }
     }
@@ -136,6 +143,7 @@ mod tests {
             let kept = oldest.cache.lock();
             assert!(kept.bytes <= BYTES_MAX);
             assert_eq!(kept.bytes, kept.by_key.iter().map(|(key, found)| size(key, found)).sum::<usize>());
+            assert!(kept.by_key.contains(&key(10 * number.saturating_sub(5))), "recent instances stay");
         }
     }
 }

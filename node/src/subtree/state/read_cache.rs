@@ -11,15 +11,17 @@
 
 use super::oldest::OldestInstances;
 use banyan_model::record::Record;
+use lru::LruCache;
 use parking_lot::Mutex;
 use std::{
     collections::{HashMap, HashSet},
     mem,
+    num::NonZeroUsize,
     sync::Arc,
 };
 
-/// Maximum number of records; a full cache is cleared.
-const RECORDS_MAX: usize = 8_192;
+/// Maximum number of records. A full cache evicts the one that was used least recently.
+const RECORDS_MAX: NonZeroUsize = NonZeroUsize::new(8_192).unwrap();
 /// Maximum size of a cached record; larger ones are read each time.
 pub(crate) const RECORD_BYTES_MAX: usize = 16 << 10;
 /// Maximum number of sessions, and of replies in all of them.
@@ -45,14 +47,13 @@ pub(crate) struct ReadCache {
     pub(crate) oldest: OldestInstances,
 }
 
-#[derive(Default)]
 struct State {
     /// Records by physical key.
-    records: HashMap<Vec<u8>, Option<Arc<Record>>>,
+    records: LruCache<Vec<u8>, Option<Arc<Record>>>,
     /// Keys that are changing, and what they will have.
     shut: HashMap<Vec<u8>, CachedRecord>,
     /// For sessions whose replies have been read: all sequences with a reply.
-    replies: HashMap<u64, HashSet<u64>>,
+    replies: LruCache<u64, HashSet<u64>>,
     replies_count: usize,
     changing: Vec<(u64, u64, bool)>,
 }
@@ -67,7 +68,7 @@ impl ReadCache {
     pub(crate) fn learn(&self, key: Vec<u8>, record: Option<Arc<Record>>) {
         let mut state = self.state.lock();
         if !state.shut.contains_key(&key) {
-            state.keep(key, record);
+            state.records.put(key, record);
         }
     }
 
@@ -79,14 +80,11 @@ impl ReadCache {
     /// Stores all replies of a session, found by an existing view.
     pub(crate) fn learn_replies(&self, session: u64, replies: HashSet<u64>) {
         let mut state = self.state.lock();
-        if state.replies.len() >= SESSIONS_MAX || state.replies_count + replies.len() >= REPLIES_MAX {
-            state.replies.clear();
-            state.replies_count = 0;
-        }
         state.replies_count += replies.len();
-        if let Some(before) = state.replies.insert(session, replies) {
+        if let Some(before) = state.replies.put(session, replies) {
             state.replies_count -= before.len();
         }
+        state.evict_replies();
     }
 
     /// Excludes data that is about to change.
@@ -94,7 +92,7 @@ impl ReadCache {
         let mut state = self.state.lock();
         for (key, record) in touched.records {
             // What nobody has read yet may never be read.
-            let is_wanted = matches!(state.records.remove(&key), Some(Some(_)));
+            let is_wanted = matches!(state.records.pop(&key), Some(Some(_)));
             state.shut.insert(key, record.filter(|_| is_wanted));
         }
         state.changing.extend(touched.replies);
@@ -105,22 +103,19 @@ impl ReadCache {
         let mut state = self.state.lock();
         for (key, record) in mem::take(&mut state.shut) {
             if let Some(record) = record {
-                state.keep(key, record);
+                state.records.put(key, record);
             }
         }
         let State { replies, replies_count, changing, .. } = &mut *state;
         for (session, sequence, there) in changing.drain(..) {
-            let Some(sequences) = replies.get_mut(&session) else { continue };
+            let Some(sequences) = replies.peek_mut(&session) else { continue };
             if there && sequences.insert(sequence) {
                 *replies_count += 1;
             } else if !there && sequences.remove(&sequence) {
                 *replies_count -= 1;
             }
         }
-        if *replies_count >= REPLIES_MAX {
-            replies.clear();
-            *replies_count = 0;
-        }
+        state.evict_replies();
     }
 
     /// Clears the cache, because the whole state was replaced.
@@ -130,12 +125,27 @@ impl ReadCache {
     }
 }
 
-impl State {
-    fn keep(&mut self, key: Vec<u8>, record: Option<Arc<Record>>) {
-        if self.records.len() >= RECORDS_MAX {
-            self.records.clear();
+impl Default for State {
+    fn default() -> State {
+        State {
+            records: LruCache::sparse(RECORDS_MAX),
+            shut: HashMap::new(),
+            replies: LruCache::unbounded(),
+            replies_count: 0,
+            changing: Vec::new(),
         }
-        self.records.insert(key, record);
+    }
+}
+
+impl State {
+    /// Evicts the least recently used sessions until the limits hold. The last one stays, or it would be read for each request.
+    fn evict_replies(&mut self) {
+        while (self.replies.len() > SESSIONS_MAX
+            || (self.replies_count > REPLIES_MAX && self.replies.len() > 1))
+            && let Some((_, evicted)) = self.replies.pop_lru()
+        {
+            self.replies_count -= evicted.len();
+        }
     }
 }
 
@@ -168,6 +178,21 @@ mod tests {
             read_cache.open();
             assert_eq!(read_cache.get(&key), after);
         }
+    }
+
+    #[test]
+    fn a_full_cache_evicts_only_what_was_used_least_recently() {
+        let read_cache = ReadCache::default();
+        let key = |number: usize| number.to_be_bytes().to_vec();
+        for number in 0..=RECORDS_MAX.get() {
+            read_cache.learn(key(number), None);
+            read_cache.get(&key(0));
+        }
+        assert_eq!([0, 1, 2].map(|number| read_cache.get(&key(number)).is_some()), [true, false, true]);
+        for session in 0..=SESSIONS_MAX as u64 {
+            read_cache.learn_replies(session, HashSet::from([1]));
+        }
+        assert_eq!([0, 1].map(|session| read_cache.is_unanswered(session, 1)), [None, Some(false)]);
     }
 
     #[test]
