@@ -27,6 +27,8 @@ use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use std::time::{Duration, Instant};
 
+/// Name of the aggregated response.
+const RESPONSES: &str = "MembersContentResponses";
 /// Time reserved for combining the responses: a tenth of the remaining time, at most this.
 const MARGIN_MAX: Duration = Duration::from_millis(250);
 /// Maximum length of a groupRequestIdentifier.
@@ -220,7 +222,7 @@ impl FanOut<'_> {
             })
             .collect();
         ResponsePrimitive {
-            body: Body::Message(Struct { name: "MembersContentResponses", fields: statuses }),
+            body: Body::Message(Struct { name: RESPONSES, fields: statuses }),
             ..ResponsePrimitive::status(StatusCode::Ok)
         }
     }

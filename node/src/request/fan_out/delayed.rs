@@ -7,7 +7,7 @@
 //! The statuses are kept in memory between attempts. A new leader starts again with the first attempt; that is safe while
 //! the reply tables remember the ids, and later only for updates of a device's parameters, which are idempotent.
 
-use super::{MemberRequest, name_child};
+use super::{MemberRequest, RESPONSES, name_child};
 use crate::{
     clock,
     request::{Desk, parameter_changes::may_change_device},
@@ -24,8 +24,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Name of the aggregated response.
-const RESPONSES: &str = "MembersContentResponses";
 /// Statuses after which a repetition may have another outcome.
 const TRANSIENT: [StatusCode; 3] =
     [StatusCode::RequestTimeout, StatusCode::ServiceUnavailable, StatusCode::GatewayTimeout];
@@ -158,7 +156,7 @@ impl Desk {
             .collect()
             .await;
         fan_out.pending.drain(..responses.len());
-        let mut capacity = self.inner.config.fan_out_bytes_max;
+        let mut capacity = self.inner.config.fan_out_bytes_max.saturating_sub(fan_out.body_bytes());
         for (at, member, response) in responses {
             let is_pending = TRANSIENT.contains(&response.status);
             fan_out.statuses[at].1 = Value::Struct(part.status(&member, response, &mut capacity));
@@ -181,5 +179,17 @@ impl Unfinished {
             text("id").filter(|_| is_pending).map(|member| (at, member.to_owned()))
         });
         Unfinished { pending: pending.collect(), statuses, attempted_at: Instant::now() }
+    }
+
+    /// Returns the size of the response bodies that earlier attempts have collected.
+    fn body_bytes(&self) -> usize {
+        let size = |(_, status): &(&str, Value)| match status {
+            Value::Struct(status) => match status.all("resultBody").next() {
+                Some(Value::Binary { bytes, .. }) => bytes.len(),
+                _ => 0,
+            },
+            _ => 0,
+        };
+        self.statuses.iter().map(size).sum()
     }
 }
