@@ -270,6 +270,32 @@ fn a_wildcard_session_that_leaves_before_acknowledging_misses_nothing() {
 }
 
 #[test]
+fn a_resumed_session_gets_nothing_from_before_its_subscription() {
+    alone(Duration::from_secs(120), || async {
+        let cluster = cluster(Config { mqtt: true, disks: true, ..Config::default() }).await;
+        let address = cluster.mqtt(0);
+        let mut publisher = Publisher::connect(address, "publisher").await.expect("an edge");
+        for (topic, clock_s) in [("door/correct-clock", 0), ("door/clock-set-back", -600)] {
+            (0..cluster.len()).for_each(|node| cluster.disk(node).set_clock_ahead(clock_s));
+            for old in ["open", "close", "open"] {
+                publisher.publish(topic, old).await.expect("an edge");
+                sleep(Duration::from_millis(10)).await;
+            }
+            let peer = Peer::connect(address, topic, topic).await.expect("an edge");
+            // Long enough for the node to report its position.
+            sleep(REST).await;
+            drop(peer);
+            let mut peer = Peer::connect(address, topic, topic).await.expect("an edge");
+            assert!(peer.is_known);
+            publisher.publish(topic, "new").await.expect("an edge");
+            let first = timeout(GAP_MAX, peer.receive()).await.expect("a message").expect("an edge");
+            let ServerPacket::Message(content, _) = first else { panic!("{topic}: not a message") };
+            assert_eq!(content, "new", "{topic}");
+        }
+    });
+}
+
+#[test]
 fn the_deepest_topic_that_an_edge_accepts_can_be_stored() {
     alone(Duration::from_secs(120), || async {
         let cluster = cluster(Config { mqtt: true, ..Config::default() }).await;

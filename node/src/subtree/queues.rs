@@ -9,6 +9,7 @@ pub(super) mod outbox;
 pub(super) mod signals;
 
 mod deferred;
+mod shard_time;
 mod subscriptions;
 
 pub use subscriptions::SubscriptionBacklog;

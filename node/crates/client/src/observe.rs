@@ -150,6 +150,26 @@ impl Position {
         self.times.range(slot..).next().map(|(_, time)| *time)
     }
 
+    /// Returns each range of slots with its time.
+    fn ranges(&self) -> impl Iterator<Item = (SlotRange, Timestamp)> {
+        let mut next = SlotRange::ALL.first;
+        self.times().map(move |(last, time)| {
+            let first = std::mem::replace(&mut next, Slot(last.0.saturating_add(1)));
+            (SlotRange { first, last }, time)
+        })
+    }
+
+    /// Moves slots forward to this time. Those that are ahead of it stay there, or they would get older instances.
+    fn advance(&mut self, range: SlotRange, time: Timestamp) {
+        let ahead = self.ranges().filter(|(_, own)| *own > time);
+        let ahead: Vec<_> =
+            ahead.filter_map(|(slots, own)| Some((slots.intersection(range)?, own))).collect();
+        self.set(range, time);
+        for (slots, own) in ahead {
+            self.set(slots, own);
+        }
+    }
+
     fn set(&mut self, range: SlotRange, time: Timestamp) {
         // After a split, the slots below the range may share an entry with it. They keep their own time.
         if let Some(below) = range.first.0.checked_sub(1).map(Slot)
@@ -243,7 +263,7 @@ impl Observer {
                 Some(Item::Arrival(arrival)) => return Ok(News::Arrival(*arrival)),
                 Some(Item::Unreadable) => return Ok(News::Unreadable),
                 Some(Item::CompleteBefore(range, time)) => {
-                    self.position.set(range, time);
+                    self.position.advance(range, time);
                     return Ok(News::Position);
                 }
                 Some(other) => self.pass(other),
@@ -271,7 +291,7 @@ impl Observer {
     fn pass(&mut self, item: Item) {
         match item {
             Item::Arrival(_) | Item::Unreadable => {}
-            Item::CompleteBefore(range, time) => self.position.set(range, time),
+            Item::CompleteBefore(range, time) => self.position.advance(range, time),
             Item::RetainedComplete => self.owing_retained -= 1,
         }
     }
@@ -401,5 +421,19 @@ mod tests {
         position.set(range(50, u64::MAX), Timestamp(13));
         assert_eq!(times(&position), [(49, 11), (u64::MAX, 13)]);
         assert_eq!(Position::from_times(position.times()), position);
+    }
+
+    #[test]
+    fn a_position_never_moves_back() {
+        let at = |times: &[(u64, i64)]| {
+            Position::from_times(times.iter().map(|(last, time)| (Slot(*last), Timestamp(*time))))
+        };
+        let mut position = at(&[(49, 7), (99, 12), (u64::MAX, 9)]);
+        position.advance(SlotRange::ALL, Timestamp(10));
+        assert_eq!(position, at(&[(49, 10), (99, 12), (u64::MAX, 10)]));
+        position.advance(SlotRange::ALL, Timestamp(12));
+        assert_eq!(position, at(&[(u64::MAX, 12)]));
+        position.advance(SlotRange::ALL, Timestamp(11));
+        assert_eq!(position, at(&[(u64::MAX, 12)]));
     }
 }

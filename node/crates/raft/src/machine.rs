@@ -197,11 +197,12 @@ impl Machine {
         self.source.state.commit(batch);
         self.shared.log_parts.lock().add(last.index, pending.bytes, self.shared.log_bytes_max);
         self.applied.last = Some(last);
-        self.shared.set_applied(Some(last));
         if more_features {
             self.shared.features.lock().clone_from(&self.applied.features);
         }
+        // First, because a new leader is ready once its term is applied, and must not take this batch for its own.
         self.source.replica.applied();
+        self.shared.set_applied(Some(last));
 
         let mut replies = replies.into_iter();
         for (_, is_command, responder) in pending.entries {

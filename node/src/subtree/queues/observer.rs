@@ -6,10 +6,7 @@
 //! Invariants: an observer remembers one place for each container, however much is new there; without observers an instance
 //! costs nothing here; an observer that has all instances created before a time was sent each that it may read.
 
-use crate::{
-    clock,
-    subtree::{ShardError, ShardHandle, handle::Inner, state::view::View},
-};
+use crate::subtree::{ShardError, ShardHandle, handle::Inner, state::view::View};
 use banyan_model::{
     Entity, Path, Timestamp,
     query::{self, ArrivalsPage, Beginning},
@@ -266,7 +263,9 @@ impl ShardHandle {
         };
         observer.first = Some(Arrived {
             // The next leader begins there, too, however many instances come until then.
-            complete_before: since.or(Some(observer.next_time())),
+            complete_before: Some(
+                since.unwrap_or_else(|| self.inner.signals.time().pass(observer.registered_at)),
+            ),
             is_unreadable: !observer.scope.holds_subtrees() && !observer.has_container()?,
             ..Arrived::default()
         });
@@ -309,13 +308,6 @@ impl Observer {
     fn time_of_last(&self, count: u64) -> Result<Option<Timestamp>, ShardError> {
         let inner = &self.shard.inner;
         inner.read_at(&self.scope, |view| query::time_of_last(view, &inner.scl, &self.scope, count))
-    }
-
-    /// Returns the earliest creationTime of the next instance: that of the clock, unless it is behind.
-    fn next_time(&self) -> Timestamp {
-        let Timestamp(newest) = self.registered_at;
-        let is_behind = clock::now() <= self.registered_at;
-        Timestamp(if is_behind { newest } else { newest.saturating_add(1) })
     }
 
     /// Finds the containers with older instances that are wanted.

@@ -4,6 +4,7 @@ use super::{
     channel::Channels,
     commands::WaitingCommands,
     observer::{NewInstances, Observers},
+    shard_time::ShardTime,
 };
 use crate::{clock, subtree::Rights};
 use banyan_model::{Path, Timestamp, apply::Effect};
@@ -13,7 +14,7 @@ use std::{
     mem,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicI64, Ordering},
+        atomic::{AtomicBool, Ordering},
     },
     time::Duration,
 };
@@ -39,8 +40,7 @@ pub(crate) struct Signals {
     command_changes: watch::Sender<u64>,
     due: Mutex<Option<Timestamp>>,
     due_sooner: Notify,
-    /// Newest time that was applied or proposed here.
-    newest: AtomicI64,
+    time: ShardTime,
     rights: Arc<dyn Rights>,
     channels: Arc<Channels>,
     observers: Arc<Observers>,
@@ -87,7 +87,7 @@ impl Signals {
             command_changes: watch::Sender::new(0),
             due: Mutex::new(None),
             due_sooner: Notify::new(),
-            newest: AtomicI64::new(i64::MIN),
+            time: ShardTime::default(),
             rights,
             channels: Arc::default(),
             observers: Arc::default(),
@@ -97,13 +97,16 @@ impl Signals {
 
     /// Returns the time for a command: the clock, but never earlier than an applied or proposed time.
     pub(crate) fn stamp(&self) -> Timestamp {
-        let now = clock::now().0;
-        Timestamp(self.newest.fetch_max(now, Ordering::AcqRel).max(now))
+        self.time.stamp(clock::now())
+    }
+
+    pub(super) fn time(&self) -> &ShardTime {
+        &self.time
     }
 
     /// Processes the effects of a batch once its state is visible.
     pub(crate) fn publish(&self, newest: Timestamp, effects: Vec<Effect>, arrivals: &[NewInstances]) {
-        self.newest.fetch_max(newest.0, Ordering::AcqRel);
+        self.time.reach(newest);
         let leading = self.leading.load(Ordering::Acquire);
         let mut deliver = false;
         for effect in effects {
@@ -147,6 +150,7 @@ impl Signals {
     /// Starts to keep hints, because this replica leads and is responsible for all earlier entries, too. Hints are kept
     /// from here on, so that entries applied while the state is read are not missed.
     pub(crate) fn lead(&self) {
+        self.time.lead();
         self.leading.store(true, Ordering::Release);
         self.channels.lead();
         self.observers.lead();

@@ -8,7 +8,7 @@ use super::{
     read_cache::ReadCache,
     split_state::{self, ELSEWHERE},
     territory::{OwnedSlots, Territory},
-    view::{self, StagedView, View},
+    view::{self, StagedView, View, ViewError},
 };
 use crate::subtree::queues::{observer::NewInstances, signals::Signals};
 use banyan_model::{
@@ -55,7 +55,7 @@ struct AppliedState {
     territory: Option<Territory>,
     /// True if the last batch took over records of another shard, until it is visible.
     has_taken: bool,
-    /// Reason why the slots in a received state cannot be read: then no entry can be applied to it.
+    /// Reason why the slots or the time in the state cannot be read: then no entry can be applied to it.
     unreadable: Option<String>,
 }
 
@@ -115,6 +115,11 @@ impl ShardReplica {
             staged.put(&key, Record::Reply(reply.clone()), true);
         }
         Ok(reply)
+    }
+
+    /// Reads the newest applied time. A new leader needs it even if no command was applied since a restart or a merge.
+    fn stored_time(&self) -> Result<Timestamp, ViewError> {
+        View::new(&self.state, self.shard, &self.owned_slots, &self.read_cache).newest()
     }
 
     /// Applies a step of a split or merge. The proposer reads the result from the state.
@@ -209,8 +214,9 @@ impl Replica for ShardReplica {
             tracing::info!(shard = self.shard.0, "slots went to another shard");
             self.signals.parted();
         }
-        if let Some(newest) = newest {
-            self.signals.publish(newest, effects, &arrivals);
+        match newest.map_or_else(|| self.stored_time(), Ok) {
+            Ok(newest) => self.signals.publish(newest, effects, &arrivals),
+            Err(error) => self.applied.lock().unreadable = Some(with_causes(&error)),
         }
         arrivals.clear();
         self.applied.lock().arrivals = arrivals;

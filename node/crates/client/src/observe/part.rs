@@ -230,9 +230,6 @@ impl Part {
             self.events.extend(self.progress.owes_retained().then_some(PartEvent::RetainedComplete));
             self.progress.complete_before(time);
         }
-        // The first message repeats the earliest time of all slots, which would set the others back.
-        if self.progress.is_uniform() {
-            self.events.push_back(PartEvent::CompleteBefore(time));
-        }
+        self.events.push_back(PartEvent::CompleteBefore(time));
     }
 }

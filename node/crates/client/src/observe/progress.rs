@@ -29,19 +29,10 @@ struct Span {
 impl Progress {
     /// Returns the progress of all slots for an observer that starts at this position.
     pub(super) fn at(position: &Position, owes_retained: bool) -> Progress {
-        let span = |first, last, complete_before| Span {
-            slots: SlotRange { first, last },
-            complete_before,
-            begins_at: None,
-            owes_retained,
-        };
-        let mut spans = Vec::new();
-        let mut next = Some(SlotRange::ALL.first);
-        for (last, time) in position.times() {
-            spans.extend(next.map(|first| span(first, last, Some(time))));
-            next = last.0.checked_add(1).map(Slot);
-        }
-        spans.extend(next.map(|first| span(first, SlotRange::ALL.last, None)));
+        let span = |slots, complete_before| Span { slots, complete_before, begins_at: None, owes_retained };
+        let mut spans: Vec<Span> = position.ranges().map(|(slots, time)| span(slots, Some(time))).collect();
+        let rest = spans.last().map_or(Some(0), |last| last.slots.last.0.checked_add(1));
+        spans.extend(rest.map(|first| span(SlotRange { first: Slot(first), ..SlotRange::ALL }, None)));
         Progress { spans, newest: HashMap::new() }
     }
 
@@ -67,7 +58,7 @@ impl Progress {
     }
 
     /// Returns true if all slots have reached the same time.
-    pub(super) fn is_uniform(&self) -> bool {
+    fn is_uniform(&self) -> bool {
         self.spans.len() == 1
     }
 
@@ -79,8 +70,17 @@ impl Progress {
         }
     }
 
-    /// Records that the stream has returned all retained instances, and all that were created before this time.
+    /// Records that the stream has returned all retained instances, and all that were created before this time. Slots
+    /// that are ahead of this time stay there.
     pub(super) fn complete_before(&mut self, time: Timestamp) {
+        self.newest.retain(|_, (newest, _)| *newest >= time);
+        for span in &mut self.spans {
+            span.complete_before = span.complete_before.max(Some(time));
+            span.owes_retained = false;
+        }
+        if self.spans.iter().any(|span| span.complete_before > Some(time)) {
+            return;
+        }
         let join = |one: Span, other: Span| Span {
             slots: SlotRange {
                 first: one.slots.first.min(other.slots.first),
@@ -90,12 +90,7 @@ impl Progress {
             ..one
         };
         let whole = self.spans.drain(..).reduce(join);
-        self.spans.extend(whole.map(|span| Span {
-            complete_before: Some(time),
-            owes_retained: false,
-            ..span
-        }));
-        self.newest.retain(|_, (newest, _)| *newest >= time);
+        self.spans.extend(whole);
     }
 
     /// Records an instance and returns it as an arrival, unless it was returned before or belongs to another part.
@@ -182,6 +177,14 @@ mod tests {
         assert!(
             offer(&mut merged, LOWER, 23, false).is_some() && offer(&mut merged, UPPER, 23, false).is_some()
         );
+    }
+
+    #[test]
+    fn a_report_from_before_the_beginning_does_not_move_it_back() {
+        let mut progress = begun(LOWER, 11, true);
+        progress.complete_before(Timestamp(10));
+        assert_eq!(progress.since(), Some(Timestamp(11)));
+        assert!(!progress.owes_retained());
     }
 
     #[test]

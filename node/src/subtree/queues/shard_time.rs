@@ -1,0 +1,86 @@
+//! The time that a leader gives to the commands of its shard. It follows the wall clock, but never goes back.
+//!
+//! Watches resume at a time, so instances from before and after the start of a watch must have different times, even
+//! while the wall clock is behind the shard (docs/decisions/0071).
+
+use banyan_model::Timestamp;
+use std::sync::atomic::{AtomicI64, Ordering};
+
+/// While the wall clock is behind, the shard's time advances by a millisecond at most this often, so that the wall clock
+/// catches up under any load.
+const STEP_EVERY_MS: u64 = 2;
+
+pub(crate) struct ShardTime {
+    /// The latest time that was applied or handed out.
+    newest: AtomicI64,
+    /// The wall clock at the last step.
+    stepped_at: AtomicI64,
+}
+
+impl Default for ShardTime {
+    fn default() -> ShardTime {
+        ShardTime { newest: AtomicI64::new(i64::MIN), stepped_at: AtomicI64::new(i64::MIN) }
+    }
+}
+
+impl ShardTime {
+    /// Returns the time for a command when the wall clock shows `now`.
+    pub(crate) fn stamp(&self, Timestamp(now): Timestamp) -> Timestamp {
+        let newest = self.newest.fetch_max(now, Ordering::AcqRel).max(now);
+        // Another thread may have read the clock a millisecond later.
+        let is_behind = newest.abs_diff(now) > 1;
+        let step = |last: i64| (last.abs_diff(now) >= STEP_EVERY_MS).then_some(now);
+        if is_behind && self.stepped_at.fetch_update(Ordering::AcqRel, Ordering::Acquire, step).is_ok() {
+            return self.pass(Timestamp(newest));
+        }
+        Timestamp(newest)
+    }
+
+    /// Records the time of an applied command.
+    pub(crate) fn reach(&self, time: Timestamp) {
+        self.newest.fetch_max(time.0, Ordering::AcqRel);
+    }
+
+    /// Ensures that all further commands are later than `time`, and returns the earliest time that they can have.
+    pub(crate) fn pass(&self, time: Timestamp) -> Timestamp {
+        let next = Timestamp(time.0.saturating_add(1));
+        self.reach(next);
+        next
+    }
+
+    /// Passes the time of the last applied command, as the previous leader may have promised a watch.
+    pub(crate) fn lead(&self) {
+        self.pass(Timestamp(self.newest.load(Ordering::Acquire)));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn stamps<const N: usize>(time: &ShardTime, clock: [i64; N]) -> [i64; N] {
+        clock.map(|now| time.stamp(Timestamp(now)).0)
+    }
+
+    #[test]
+    fn the_time_follows_a_correct_clock() {
+        assert_eq!(stamps(&ShardTime::default(), [100, 100, 101, 100, 105]), [100, 100, 101, 101, 105]);
+    }
+
+    #[test]
+    fn the_time_advances_at_half_speed_until_the_clock_catches_up() {
+        let time = ShardTime::default();
+        time.reach(Timestamp(104));
+        let clock = [100, 100, 101, 102, 103, 104, 105, 106, 107, 108, 109];
+        assert_eq!(stamps(&time, clock), [105, 105, 105, 106, 106, 107, 107, 107, 107, 108, 109]);
+    }
+
+    #[test]
+    fn commands_after_the_start_of_a_watch_are_not_before_it_under_any_leader() {
+        let [old, new] = [(); 2].map(|()| ShardTime::default());
+        [&old, &new].iter().for_each(|time| time.reach(Timestamp(100)));
+        assert_eq!(old.pass(Timestamp(100)), Timestamp(101));
+        new.lead();
+        assert_eq!((stamps(&old, [100]), stamps(&new, [100])), ([101], [101]));
+    }
+}
