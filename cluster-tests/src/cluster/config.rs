@@ -78,8 +78,8 @@ pub struct Config {
     pub mutual: Option<PathBuf>,
     /// Folder of a backup to found the cluster from. Default: an empty cluster.
     pub restore: Option<PathBuf>,
-    /// Free space below which a node gives up its leaderships; `None`: the product's default.
-    pub free_bytes_min: Option<u64>,
+    /// Settings of the nodes' section `[storage]`. Default: none.
+    pub storage: &'static str,
     /// Allows to inject faults into the nodes' disks: [`Cluster::disk`](super::Cluster::disk). Default: no.
     pub disks: bool,
     /// Allows to cut the nodes' power: [`Cluster::cut_power`](super::Cluster::cut_power). Default: no. Needs `disks`.
@@ -127,7 +127,7 @@ impl Default for Config {
             handover: None,
             mutual: None,
             restore: None,
-            free_bytes_min: None,
+            storage: "",
             disks: false,
             power_cuts: false,
             planted: None,

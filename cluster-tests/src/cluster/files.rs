@@ -209,8 +209,8 @@ fn node_config(
     if !delivery.is_empty() {
         text.push_str(&format!("\n[delivery]\n{delivery}"));
     }
-    if let Some(bytes) = config.free_bytes_min {
-        text.push_str(&format!("\n[storage]\nfree_bytes_min = {bytes}\n"));
+    if !config.storage.is_empty() {
+        text.push_str(&format!("\n[storage]\n{}\n", config.storage));
     }
     if !config.request.is_empty() {
         text.push_str(&format!("\n[request]\n{}\n", config.request));

@@ -28,6 +28,8 @@ const EDGES: usize = 2;
 const FLEET: usize = 16;
 /// `coap.sessions_max`. An edge keeps silent DTLS sessions for days, so a run must reach their limit early.
 const DTLS_SESSIONS_MAX: usize = 32;
+/// Caches that fill early in a run. The default ones would grow for an hour at this write rate, and hide a leak.
+const SMALL_CACHES: &str = "log_cache_bytes_max = 262144\nstate_cache_bytes = 1048576";
 /// Interval of the waves, and of the samples.
 const WAVE: Duration = Duration::from_secs(5);
 /// Timeout for a client to be established.
@@ -95,6 +97,7 @@ pub async fn run(options: Options) -> Result<(), String> {
             "sessions_max = {DTLS_SESSIONS_MAX}\n{}",
             (0..FLEET).map(clients::key_setting).collect::<String>()
         ),
+        storage: SMALL_CACHES,
         lan: Some(Arc::clone(&lan)),
         log: "warn".to_owned(),
         ..Config::default()

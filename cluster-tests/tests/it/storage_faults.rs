@@ -235,7 +235,7 @@ fn a_node_whose_disk_does_not_answer_says_so_and_leads_nothing() {
 fn a_node_whose_disk_is_full_leaves_the_others_to_it_and_comes_back() {
     let seed = Seed::of("storage_faults::a_node_whose_disk_is_full_leaves_the_others_to_it_and_comes_back");
     alone(Duration::from_secs(120), || async {
-        let config = Config { free_bytes_min: Some(16 << 20), ..Config::default() };
+        let config = Config { storage: "free_bytes_min = 16777216", ..Config::default() };
         let mut cluster = Cluster::prepare(binaries::build(), config);
         let small = match SmallDisk::new(&cluster.data(0), 96 << 20) {
             Ok(small) => small,

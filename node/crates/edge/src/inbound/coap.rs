@@ -30,7 +30,7 @@ use futures_util::future::{BoxFuture, OptionFuture};
 use keys::Keys;
 use observe::Observers;
 use revocations::{KeyedSessions, Revocations};
-use socket2::{Domain, Socket, Type};
+use socket2::{Domain, SockRef, Socket, Type};
 use std::{
     io,
     net::SocketAddr,
@@ -45,6 +45,9 @@ use tokio::{
 use tracing::{debug, error, info, warn};
 use tree::Tree;
 
+/// Timeout for the acknowledgement of data sent over TCP. By default the kernel retransmits for about 15 minutes, during which a
+/// vanished observer keeps its connection and its subscription.
+const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(120);
 /// The kernel's buffer for datagrams that wait, unless its own limit (`net.core.rmem_max`) is lower.
 const RECEIVE_BUFFER_BYTES: usize = 4 << 20;
 /// Blocks may take this part of `limits.bodies_bytes_max`, beside the bodies themselves.
@@ -246,6 +249,9 @@ fn serve_tcp(port: Port, server: &Arc<Server>, edge: &EdgeContext, tasks: &mut J
             let channel = Arc::clone(&channel);
             let stop = stop.clone();
             async move {
+                if let Err(failure) = SockRef::from(&socket).set_tcp_user_timeout(Some(UNACKNOWLEDGED_MAX)) {
+                    debug!(%address, %failure, "TCP_USER_TIMEOUT could not be set");
+                }
                 match channel.accept(socket, address).await {
                     Ok((stream, _)) => server.serve_connection(stream, address, half_open, &stop).await,
                     Err(failure) => debug!(%address, %failure, "a connection was not taken"),
