@@ -250,11 +250,13 @@ async fn wait_for_placement(cluster: &Cluster) {
 /// state if that takes too long.
 pub async fn replicas_at_rest(cluster: &Cluster) -> Vec<Replica> {
     let until = Instant::now() + RESTS_WITHIN;
+    let mut previous = Vec::new();
     loop {
-        let result = cluster.replicas().await;
-        match result {
-            Ok(replicas) if replicas::are_at_rest(&replicas) || Instant::now() > until => return replicas,
-            result => assert!(Instant::now() < until, "replicas cannot be compared: {result:?}"),
+        let is_late = Instant::now() > until;
+        match cluster.replicas().await {
+            Ok(replicas) if is_late || replicas::are_comparable(&replicas, &previous) => return replicas,
+            Ok(replicas) => previous = replicas,
+            Err(error) => assert!(!is_late, "replicas cannot be compared: {error:?}"),
         }
         tokio::time::sleep(POLL).await;
     }

@@ -17,8 +17,14 @@ pub struct Replica {
     pub checksum: u32,
 }
 
-/// Returns true if all replicas of each group have applied the same entry, so that they can be compared.
-pub fn are_at_rest(replicas: &[Replica]) -> bool {
+/// Returns true if the replicas can be compared. A copy that was made during a write has the changed keys twice, so a
+/// difference counts only if the previous copies were the same.
+pub fn are_comparable(replicas: &[Replica], previous: &[Replica]) -> bool {
+    are_at_rest(replicas) && (check(replicas).is_ok() || replicas == previous)
+}
+
+/// Returns true if all replicas of each group have applied the same entry.
+fn are_at_rest(replicas: &[Replica]) -> bool {
     by_group(replicas)
         .values()
         .all(|of_group| of_group.iter().all(|replica| replica.last_applied == of_group[0].last_applied))
@@ -74,5 +80,8 @@ mod tests {
         let other = check(&[replica(1, 0, 7, 5), replica(1, 1, 7, 6), replica(2, 0, 9, 6)]).unwrap_err();
         assert!(other.contains("group 1 differ: node-0 has 10 octets (00000005)"), "{other}");
         assert!(!other.contains("group 2"));
+        let different = [replica(1, 0, 7, 5), replica(1, 1, 7, 6)];
+        assert!(are_comparable(&same, &[]) && !are_comparable(&behind, &behind));
+        assert!(!are_comparable(&different, &behind) && are_comparable(&different, &different));
     }
 }
