@@ -170,6 +170,7 @@ async fn run(mut place: Place, cut: Cut, killed: KilledProcess, lasts: Duration)
 /// Checks that `banyan ctl` shows the stored requests, whichever node it uses.
 fn shows_what_waits(nscl: &Cluster) {
     let mut ctl = Command::new(&binaries::build().node);
+    ctl.env("BANYAN_PROFILE", "");
     let output = ctl.args(["ctl", "saf", "--node", &nscl.node_rpcs()[0]]).output().expect("ctl runs");
     let stdout = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{stdout}{}", String::from_utf8_lossy(&output.stderr));

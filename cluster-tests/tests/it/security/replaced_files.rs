@@ -38,12 +38,14 @@ fn replaced_files_count_for_the_next_handshake_and_refuse_nobody() {
         let before = cluster.pids();
         let first = shown(&factory, &cluster.mid(0).https);
 
-        let mut standing: Vec<(&str, Peer)> = Vec::new();
+        let mut standing: Vec<(&str, &str, Peer)> = Vec::new();
         for (what, address) in listeners(&cluster) {
             let head = if what == "bootstrap" { BOOTSTRAP } else { CONNECT };
-            let mut peer = open(&factory, address, "revoked");
-            assert!(peer.ask(head, "").is_ok(), "{what}\n{}", peer.output());
-            standing.push((what, peer));
+            for name in ["good", "revoked"] {
+                let mut peer = open(&factory, address, name);
+                assert!(peer.ask(head, "").is_ok(), "{what}\n{}", peer.output());
+                standing.push((what, name, peer));
+            }
         }
 
         // A client connects continuously.
@@ -97,9 +99,9 @@ fn replaced_files_count_for_the_next_handshake_and_refuse_nobody() {
             let output = result.expect_err("it is on the list now");
             assert_eq!(peer::alert(&output), Some(CERTIFICATE_REVOKED), "{what}\n{output}");
         }
-        for (what, peer) in &mut standing {
+        for (what, name, peer) in &mut standing {
             let result = peer.ask("GET /m2m/connection HTTP/1.1", "");
-            assert!(result.is_ok(), "{what}: a session that stands goes on\n{result:?}");
+            assert_eq!(result.is_ok(), *name == "good", "{what}: the open session of {name}\n{result:?}");
         }
         assert_eq!(cluster.pids(), before, "nothing was started again");
     });
