@@ -28,7 +28,7 @@ const EDGES: usize = 2;
 const FLEET: usize = 16;
 /// `coap.sessions_max`. An edge keeps silent DTLS sessions for days, so a run must reach their limit early.
 const DTLS_SESSIONS_MAX: usize = 32;
-/// Caches that fill early in a run. The default ones would grow for an hour at this write rate, and hide a leak.
+/// Caches that fill early in a run. The growth of the default ones cannot be told from a leak.
 const SMALL_CACHES: &str = "log_cache_bytes_max = 262144\nstate_cache_bytes = 1048576";
 /// Interval of the waves, and of the samples.
 const WAVE: Duration = Duration::from_secs(5);
