@@ -27,28 +27,17 @@ mod udp;
 
 mod formats;
 pub mod mapping;
-pub(crate) mod outgoing;
+mod outgoing;
 
 pub use blocks::{Block, Blocks, Step as BlockStep};
 pub use dtls::{DtlsListener, KeyFuture, PskLookup, PskOwner};
 pub use formats::{OCTETS, TEXT};
 pub use link::{Link, LinkError};
 pub use message::{Code, FormatError, Kind, Message};
+pub use outgoing::CoapTransport;
 pub use proof::UNPROVED_BYTES_MAX;
 pub use server::{Answer, Limits, MessageCounters, Request, Server, Service};
 pub use socket::{DatagramPath, DatagramSocket};
 pub use transfer::TransferLimits;
 
-use crate::request::readings;
-use banyan_codec::readings::Arrival;
-use banyan_model::{Entity, Path, Refusal, RequestPrimitive};
-use bytes::Bytes;
-
-/// Returns the request that stores readings of a device, as SenML JSON, in a container.
-///
-/// # Errors
-/// They are no readings.
-pub fn store_readings(container: &Path, entity: Entity, senml: &Bytes) -> Result<RequestPrimitive, Refusal> {
-    let arrival = Arrival { at: readings::now(), time: None, zone: None };
-    Ok(readings::store(container, entity, Some("application/senml+json"), senml, arrival)?.0)
-}
+pub use crate::request::readings::store_senml as store_readings;

@@ -47,7 +47,9 @@ pub use binding::{Binding, Config};
 pub use channel::{AcceptFuture, Channel, Plain, Stream};
 pub use channel_message::{OutgoingChannelRequest, channel_response, request_notify};
 pub use channel_request::{ReceivedChannelRequest, asked};
-pub use client::{AnswerBody, Client, ClientConfig, ConnectFuture, Reach, SendError, UPLINK_TIMEOUT, Uplink};
+pub use client::{
+    AnswerBody, Client, ClientConfig, ConnectFuture, Reach, SendError, Transport, UPLINK_TIMEOUT, Uplink,
+};
 pub use intake::{BufferedBody, RequestBody};
 pub use names::CORRELATION_ID;
 pub use outgoing::{Caller, response, status_code};

@@ -8,6 +8,7 @@
 //! input can make a connection's task panic, let alone the process.
 
 mod acceptor;
+mod peer;
 mod percent;
 mod proxied;
 mod request;

@@ -3,8 +3,8 @@
 use super::{Answer, Code, Message, OCTETS, formats, option};
 use crate::{
     http::{ErrorText, Response},
-    mqtt::value::guess,
     percent,
+    request::readings::guess_media_type,
 };
 use aws_lc_rs::digest;
 use base64::{Engine, prelude::BASE64_STANDARD};
@@ -210,7 +210,7 @@ fn header_of(name: &str, value: &str) -> Option<(String, String)> {
 fn guess_type(payload: &[u8]) -> &'static str {
     match payload.trim_ascii() {
         [b'<', .., b'>'] => "application/xml",
-        _ => guess(payload),
+        _ => guess_media_type(payload),
     }
 }
 

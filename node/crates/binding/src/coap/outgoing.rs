@@ -6,9 +6,11 @@ use super::{
     mapping::{self, ETSI_HEADERS, HOPS_MAX, REQUESTING_ENTITY, text},
     option, udp,
 };
-use crate::percent;
+use crate::{http::Transport, percent};
+use banyan_program::error_chain::with_causes;
 use bytes::Bytes;
 use data_encoding::HEXLOWER;
+use futures_util::future::BoxFuture;
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, header};
 use std::{
     io,
@@ -19,12 +21,12 @@ use std::{
 use tokio::net::UdpSocket;
 
 /// The port of an address that names none.
-pub(crate) const PORT: u16 = 5_683;
+const PORT: u16 = 5_683;
 const BLOCK_BYTES: usize = 512;
 
 /// The reason why a request has no answer.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum OutgoingError {
+enum OutgoingError {
     #[error("{0} is no address of one peer")]
     Address(SocketAddr),
     #[error("no answer from the port")]
@@ -33,8 +35,41 @@ pub(crate) enum OutgoingError {
     Link(#[from] LinkError),
 }
 
+/// The HTTP client's transport for `coap://` addresses.
+#[derive(Clone, Copy, Debug)]
+pub struct CoapTransport;
+
+impl Transport for CoapTransport {
+    fn scheme(&self) -> &'static str {
+        "coap"
+    }
+
+    fn default_port(&self) -> u16 {
+        PORT
+    }
+
+    fn send<'a>(
+        &'a self,
+        request: &'a Request<Bytes>,
+        addresses: Vec<SocketAddr>,
+        response_bytes_max: usize,
+    ) -> BoxFuture<'a, Result<Response<Bytes>, String>> {
+        Box::pin(async move {
+            let mut failure = String::new();
+            for address in addresses {
+                match send(request, address, response_bytes_max).await {
+                    // Nobody listens there, but the name may have another address.
+                    Err(error @ OutgoingError::Socket(_)) => failure = with_causes(&error),
+                    result => return result.map_err(|error| with_causes(&error)),
+                }
+            }
+            Err(failure)
+        })
+    }
+}
+
 /// Sends a request from a port of its own, and returns the whole answer. The caller limits the time.
-pub(crate) async fn send(
+async fn send(
     request: &Request<Bytes>,
     address: SocketAddr,
     answer_bytes_max: usize,

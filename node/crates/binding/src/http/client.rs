@@ -9,11 +9,12 @@
 mod answer_stream;
 mod connector;
 mod failover;
+mod transport;
 mod uplink;
 
+pub use transport::Transport;
 pub use uplink::{ConnectFuture, UPLINK_TIMEOUT, Uplink};
 
-use crate::coap;
 use answer_stream::BrokenHeader;
 use banyan_program::error_chain::with_causes;
 use bytes::{Bytes, BytesMut};
@@ -106,7 +107,7 @@ pub enum SendError {
         /// The limit.
         bytes_max: usize,
     },
-    /// A request to a `coap://` address has no answer. It may have arrived.
+    /// A request through a [`Transport`], which is CoAP, got no response. It may have arrived.
     #[error("{0}")]
     Coap(String),
     /// The answer was not complete in time. The request may have arrived.
@@ -125,10 +126,6 @@ fn reason(failure: &legacy::Error) -> String {
 /// Time limit for reading a body that is not used.
 const BODY_AFTER_HEAD: Duration = Duration::from_millis(200);
 
-fn is_coap(request: &Request<Bytes>) -> bool {
-    request.uri().scheme_str() == Some("coap")
-}
-
 /// Returns the request if its address can be called.
 fn checked(request: Request<Bytes>) -> Result<Request<Bytes>, SendError> {
     let uri = request.uri();
@@ -138,12 +135,13 @@ fn checked(request: Request<Bytes>) -> Result<Request<Bytes>, SendError> {
     }
 }
 
-/// An HTTP/1.1 client over pooled keep-alive connections; it sends requests for `coap://` as CoAP. Cheap to clone.
+/// An HTTP/1.1 client over pooled keep-alive connections. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Client {
     pool: legacy::Client<Connector, Full<Bytes>>,
     connector: Connector,
     history: Arc<AddressHistory>,
+    transport: Option<Arc<dyn Transport>>,
     answer_bytes_max: usize,
 }
 
@@ -163,7 +161,19 @@ impl Client {
             .http1_allow_spaces_after_header_name_in_responses(true)
             .http1_ignore_invalid_headers_in_responses(true)
             .build(connector.clone());
-        Client { pool, connector, history: Arc::default(), answer_bytes_max: config.answer_bytes_max }
+        Client {
+            pool,
+            connector,
+            history: Arc::default(),
+            transport: None,
+            answer_bytes_max: config.answer_bytes_max,
+        }
+    }
+
+    /// Sends the requests for the transport's URI scheme through it.
+    #[must_use]
+    pub fn with_transport(self, transport: Arc<dyn Transport>) -> Client {
+        Client { transport: Some(transport), ..self }
     }
 
     /// Returns the reason why an absolute http or https URI can never be called, as far as that is known without
@@ -174,8 +184,8 @@ impl Client {
 
     /// Sends a request to an absolute URI and reads the whole answer, both within `limit`.
     pub async fn send(&self, request: Request<Bytes>, limit: Duration) -> Result<Response<Bytes>, SendError> {
-        if is_coap(&request) {
-            return Box::pin(self.send_coap(request, limit)).await;
+        if let Some(transport) = self.transport_for(&request) {
+            return Box::pin(self.send_by(transport, request, limit)).await;
         }
         let exchange = self.exchange(checked(request)?.map(Full::new));
         timeout(limit, exchange).await.unwrap_or(Err(SendError::Timeout { waited: limit }))
@@ -205,8 +215,8 @@ impl Client {
         request: Request<Bytes>,
         limit: Duration,
     ) -> Result<Response<()>, SendError> {
-        if is_coap(&request) {
-            return Ok(Box::pin(self.send_coap(request, limit)).await?.map(drop));
+        if let Some(transport) = self.transport_for(&request) {
+            return Ok(Box::pin(self.send_by(transport, request, limit)).await?.map(drop));
         }
         let request = checked(request)?.map(Full::new);
         let answer = timeout(limit, self.pool.request(request)).await;
@@ -225,22 +235,20 @@ impl Client {
         self.connector.may_call(address)
     }
 
-    async fn send_coap(
+    fn transport_for(&self, request: &Request<Bytes>) -> Option<&dyn Transport> {
+        self.transport.as_deref().filter(|transport| request.uri().scheme_str() == Some(transport.scheme()))
+    }
+
+    async fn send_by(
         &self,
+        transport: &dyn Transport,
         request: Request<Bytes>,
         limit: Duration,
     ) -> Result<Response<Bytes>, SendError> {
         let exchange = async {
-            let addresses = self.connector.addresses(request.uri(), coap::outgoing::PORT).await;
-            let mut failure = String::new();
-            for address in addresses.map_err(|error| SendError::Coap(with_causes(&error)))? {
-                match coap::outgoing::send(&request, address, self.answer_bytes_max).await {
-                    // Nobody listens there, but the name may have another address.
-                    Err(error @ coap::outgoing::OutgoingError::Socket(_)) => failure = with_causes(&error),
-                    result => return result.map_err(|error| SendError::Coap(with_causes(&error))),
-                }
-            }
-            Err(SendError::Coap(failure))
+            let addresses = self.connector.addresses(request.uri(), transport.default_port()).await;
+            let addresses = addresses.map_err(|error| SendError::Coap(with_causes(&error)))?;
+            transport.send(&request, addresses, self.answer_bytes_max).await.map_err(SendError::Coap)
         };
         timeout(limit, exchange).await.unwrap_or(Err(SendError::Timeout { waited: limit }))
     }

@@ -14,7 +14,7 @@ use bytes::Bytes;
 /// If the message has more readings than a batch may have, the request has a malformed body, and the cluster rejects it.
 pub fn store(container: &Path, message: &Message, requesting_entity: Entity) -> RequestPrimitive {
     let Message { payload, media_type, is_retained, .. } = message;
-    let media_type = media_type.as_deref().unwrap_or_else(|| guess(payload));
+    let media_type = media_type.as_deref().unwrap_or_else(|| readings::guess_media_type(payload));
     let mut request = instance(container, media_type, payload, requesting_entity);
     readings::add_span(&mut request);
     let span = match request.readings {
@@ -53,15 +53,5 @@ pub fn instance(
     RequestPrimitive {
         body: Body::Representation(instance),
         ..RequestPrimitive::new(Method::Create, target, requesting_entity)
-    }
-}
-
-/// Returns the media type of octets whose sender names none.
-pub(crate) fn guess(octets: &[u8]) -> &'static str {
-    let is_text = std::str::from_utf8(octets).is_ok();
-    match octets.trim_ascii() {
-        [b'{', .., b'}'] | [b'[', .., b']'] if is_text => "application/json",
-        _ if is_text => "text/plain",
-        _ => "application/octet-stream",
     }
 }

@@ -20,27 +20,16 @@ pub use reference::{CredentialRef, CredentialWatch, expiry};
 pub use scl::{SclIdentity, SclRegistry};
 pub use token::{Digest, LookUpFuture, TokenLookup};
 
-pub use crate::request::claims::{Claims, Field, Texts};
+pub use crate::{
+    peer::Peer,
+    request::claims::{Claims, Field, Texts},
+};
 
-use crate::{percent, session::Session};
+use crate::percent;
 use banyan_model::{Entity, Refusal, StatusCode, primitive::ReferencePoint};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use http::HeaderMap;
-use rustls::pki_types::CertificateDer;
-use std::{net::SocketAddr, pin::Pin, sync::Arc};
-
-/// The other end of a connection, as far as the transport has verified it.
-#[derive(Clone, Debug)]
-pub struct Peer {
-    /// Its address.
-    pub address: SocketAddr,
-    /// Its verified certificate chain, leaf first; empty without mutual TLS.
-    pub certificates: Vec<CertificateDer<'static>>,
-    /// True if the connection is secured by TLS.
-    pub secure: bool,
-    /// Session of a secure channel on mId.
-    pub session: Option<Arc<Session>>,
-}
+use std::{pin::Pin, sync::Arc};
 
 /// Identification of the requester in a request.
 #[derive(Clone, PartialEq, Eq, Debug)]

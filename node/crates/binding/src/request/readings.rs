@@ -55,6 +55,25 @@ pub(crate) fn store(
     Ok((request, batch))
 }
 
+/// Returns the request that stores readings of a device, as SenML JSON, in a container.
+///
+/// # Errors
+/// The body is not valid SenML.
+pub fn store_senml(container: &Path, entity: Entity, senml: &Bytes) -> Result<RequestPrimitive, Refusal> {
+    let arrival = Arrival { at: now(), time: None, zone: None };
+    Ok(store(container, entity, Some("application/senml+json"), senml, arrival)?.0)
+}
+
+/// Returns the media type of octets whose sender names none.
+pub(crate) fn guess_media_type(octets: &[u8]) -> &'static str {
+    let is_text = std::str::from_utf8(octets).is_ok();
+    match octets.trim_ascii() {
+        [b'{', .., b'}'] | [b'[', .., b']'] if is_text => "application/json",
+        _ if is_text => "text/plain",
+        _ => "application/octet-stream",
+    }
+}
+
 /// Returns the contentInstance with this content. Text is shown as text in documents.
 pub(crate) fn instance(media_type: &str, octets: &Bytes) -> Representation {
     let is_text = std::str::from_utf8(octets).is_ok();

@@ -3,6 +3,7 @@
 use super::{Delivery, post};
 use crate::config::{Config, millis};
 use banyan_binding::{
+    coap::CoapTransport,
     http::{Caller, Client, ClientConfig, Relay, UPLINK_TIMEOUT, Uplink},
     tls,
 };
@@ -61,6 +62,7 @@ impl Sender {
                 answer_bytes_max,
                 ..ClientConfig::default()
             })
+            .with_transport(Arc::new(CoapTransport))
         };
         Sender {
             // Only the status of a receiver's answer matters; its body is not kept.
