@@ -2,11 +2,9 @@
 //!
 //! Liveness never depends on the cluster: a node must not be restarted because a majority is missing.
 
-use banyan_binding::{
-    http::{Response, Server, ServerConfig, Service},
-    identity::Peer,
-};
+use banyan_http::{Response, Server, ServerConfig, Service};
 use banyan_metrics::{Page, Program, RenderedPage};
+use banyan_net::Peer;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Request, StatusCode, header};
 use hyper::body::Incoming;

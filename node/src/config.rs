@@ -31,7 +31,7 @@ pub use sections::{
 pub use valid::ValidConfig;
 
 use crate::{directory, security};
-use banyan_binding::tls::TlsError;
+use banyan_net::tls::TlsError;
 use banyan_program::{
     settings::{self, SettingsError},
     settings_sample::{self, SampleTable},

@@ -25,7 +25,7 @@ pub use banyan_program::backoff;
 
 use crate::{clock, request::Desk};
 use backoff::Backoff;
-use banyan_binding::http::Uplink;
+use banyan_http::Uplink;
 use banyan_model::Timestamp;
 use nscl::Nscl;
 use registration::{NextAction, Outcome, Registration};

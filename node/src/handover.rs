@@ -10,12 +10,12 @@ mod posted;
 #[cfg(test)]
 mod tests;
 
-use banyan_binding::{
-    http::{Response, Server, ServerConfig, Service},
-    identity::Peer,
+use banyan_client::{Client, RequestError};
+use banyan_http::{Response, Server, ServerConfig, Service};
+use banyan_net::{
+    Peer,
     tls::{ClientFiles, KeyFiles, ReloadingTls, certificate::common_name},
 };
-use banyan_client::{Client, RequestError};
 use banyan_proto::v1::{self, keys_answer, keys_question};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;

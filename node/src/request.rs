@@ -53,7 +53,6 @@ use crate::{
     security::Keys,
     subtree::{ShardError, ShardHandle, Shards, Write},
 };
-use banyan_binding::FairPool;
 use banyan_client::Client;
 use banyan_metrics::counters;
 use banyan_model::{
@@ -64,6 +63,7 @@ use banyan_model::{
     path::Slot,
     placement::{NodeId, ShardId},
 };
+use banyan_net::FairPool;
 use banyan_proto::{
     convert,
     v1::{self, answer::What, submission},

@@ -85,7 +85,7 @@ pub struct Services {
 pub enum ServeError {
     /// The certificates are unusable.
     #[error("TLS of the node's port")]
-    Tls(#[from] banyan_binding::tls::TlsError),
+    Tls(#[from] banyan_net::tls::TlsError),
     /// The listener or the server failed.
     #[error("the node's port cannot be served")]
     Transport(#[from] tonic::transport::Error),

@@ -11,9 +11,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use banyan_binding::mid::{ConnectorConfig, PskConnector};
-use banyan_binding::session::Key;
 use banyan_model::Uri;
+use banyan_net::{
+    mid::{ConnectorConfig, PskConnector},
+    session::Key,
+};
 use banyan_proto::v1::{self, admin_client::AdminClient};
 use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use futures_util::StreamExt;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use banyan_binding::mid::{ConnectorConfig, PskConnector, SUITES};
+use banyan_net::mid::{ConnectorConfig, PskConnector, SUITES};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;

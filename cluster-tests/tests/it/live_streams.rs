@@ -4,7 +4,7 @@
 use std::process::Command;
 use std::time::Duration;
 
-use banyan_binding::http::{AnswerBody, Client, ClientConfig};
+use banyan_http::{AnswerBody, Client, ClientConfig};
 use bytes::Bytes;
 use cluster_tests::binaries;
 use cluster_tests::cluster::{Cluster, Config};

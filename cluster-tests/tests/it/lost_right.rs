@@ -4,7 +4,7 @@
 
 use std::time::{Duration, Instant};
 
-use banyan_binding::http::{AnswerBody, Client, ClientConfig};
+use banyan_http::{AnswerBody, Client, ClientConfig};
 use bytes::Bytes;
 use cluster_tests::body;
 use cluster_tests::cluster::{Cluster, Config};

@@ -17,8 +17,10 @@ mod replaced_files;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use banyan_binding::mid::{ConnectorConfig, PskConnector};
-use banyan_binding::session::Key;
+use banyan_net::{
+    mid::{ConnectorConfig, PskConnector},
+    session::Key,
+};
 use cluster_tests::body;
 use cluster_tests::cluster::{Cluster, Config};
 use cluster_tests::repeat::value_of;

@@ -29,8 +29,8 @@ use crate::gateway::{
     connection::RootKey,
     root_key::{self, RootKeyError},
 };
-use banyan_binding::tls::{self, KeyFiles};
 use banyan_model::{Uri, security::M2mNodeId, uri::is_http_origin};
+use banyan_net::tls::{self, KeyFiles};
 use banyan_program::{
     settings,
     settings_sample::{self, SampleTable},

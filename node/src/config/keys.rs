@@ -2,7 +2,7 @@
 
 use super::{ConfigError, setting_error};
 use crate::{handover, security};
-use banyan_binding::tls::{ClientFiles, KeyFiles};
+use banyan_net::tls::{ClientFiles, KeyFiles};
 use documented::DocumentedFields;
 use serde::{Deserialize, Serialize};
 use std::{
@@ -119,7 +119,7 @@ impl KeySettings {
         let [certificate, key, roots] = needed;
         let keys = KeyFiles { certificate: certificate?, key: key? };
         let clients = ClientFiles { roots: roots?, revoked: None };
-        banyan_binding::tls::server(&keys, Some(&clients)).map_err(ConfigError::Handover)?;
+        banyan_net::tls::server(&keys, Some(&clients)).map_err(ConfigError::Handover)?;
         Ok(Some(handover::Config { listen, keys, clients }))
     }
 }

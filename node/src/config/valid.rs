@@ -2,8 +2,8 @@
 
 use super::{Config, ConfigError, Raft, SectionKey, Storage, Tls, setting_error};
 use crate::{delivery, directory, handover, request, security, subtree};
-use banyan_binding::tls::{ClientFiles, KeyFiles};
 use banyan_model::uri::is_http_origin;
+use banyan_net::tls::{ClientFiles, KeyFiles};
 use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 /// Checked settings, in the form that the modules take them.
@@ -55,10 +55,7 @@ impl Config {
         }
         if let Some(files) = &self.tls {
             let keys = KeyFiles { certificate: files.certificate.clone(), key: files.key.clone() };
-            banyan_binding::tls::server(
-                &keys,
-                Some(&ClientFiles { roots: files.ca.clone(), revoked: None }),
-            )?;
+            banyan_net::tls::server(&keys, Some(&ClientFiles { roots: files.ca.clone(), revoked: None }))?;
         }
         let directory = self.directory(listen);
         directory.validate()?;

@@ -20,8 +20,8 @@ use super::{
     tries::Tries,
 };
 use crate::request::tolerated;
-use banyan_binding::http::response_notify;
 use banyan_codec::{Format, response_notify_body};
+use banyan_http::response_notify;
 use banyan_model::{
     Body, Entity, Method, Operation, Path, Refusal, RequestPrimitive, ResponsePrimitive, StatusCode,
     deferred::{self, DeferredRequest, WINDOW_MS},

@@ -8,13 +8,14 @@ use super::{
     connection::{RootKey, post, unwrapped},
     uplink::tcp,
 };
-use banyan_binding::{http::response, session::Key, tls::ClientConfig};
 use banyan_codec::Limits;
+use banyan_http::response;
 use banyan_model::{
     Body, StatusCode, Value,
     security::{KEY_OCTETS, M2mNodeId},
     value::Struct,
 };
+use banyan_net::{session::Key, tls::ClientConfig};
 use std::{io, sync::Arc};
 use tokio_rustls::{TlsConnector, rustls};
 use zeroize::Zeroizing;
@@ -118,9 +119,9 @@ fn root_key_from(
 mod tests {
     use super::*;
     use aws_lc_rs::key_wrap::{AES_256, AesKek, KeyWrap};
-    use banyan_binding::tls::{self, ClientFiles, KeyFiles};
     use banyan_codec::{Format, encode_message};
     use banyan_model::Timestamp;
+    use banyan_net::tls::{self, ClientFiles, KeyFiles};
     use bytes::Bytes;
     use std::path::Path;
     use tokio::{

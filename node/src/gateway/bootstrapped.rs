@@ -14,8 +14,8 @@ use super::{
     uplink::{MidConnectFuture, MidConnector},
 };
 use crate::clock;
-use banyan_binding::{http::Stream, tls::ClientConfig};
 use banyan_model::Timestamp;
+use banyan_net::{Stream, tls::ClientConfig};
 use parking_lot::Mutex;
 use std::{error::Error, fmt, io, path::PathBuf, sync::Arc, time::Duration};
 use tokio::{sync::Semaphore, task::spawn_blocking};
@@ -181,8 +181,8 @@ impl<H> fmt::Debug for BootstrapConnector<H> {
 mod tests {
     use super::*;
     use crate::gateway::connection::HandshakeFuture;
-    use banyan_binding::{session::Key, tls};
     use banyan_model::security::{KEY_OCTETS, M2mNodeId, PskIdentity};
+    use banyan_net::{session::Key, tls};
     use std::sync::atomic::{AtomicUsize, Ordering};
     use tokio::net::{TcpListener, TcpStream};
 

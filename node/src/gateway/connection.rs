@@ -13,17 +13,14 @@ pub use crate::renamed::gateway::connection::*;
 use super::uplink::{MidConnectFuture, MidConnector, tcp};
 use crate::clock;
 use aws_lc_rs::key_wrap::{AES_256, AesKek, KeyWrap};
-use banyan_binding::{
-    http::{Stream, response},
-    mid::PskConnector,
-    session::Key,
-};
 use banyan_codec::Limits;
+use banyan_http::response;
 use banyan_model::{
     Body, StatusCode, Timestamp, Value,
     security::{KEY_OCTETS, KeyRef, M2mNodeId, PskIdentity},
     value::Struct,
 };
+use banyan_net::{Stream, mid::PskConnector, session::Key};
 use bytes::Bytes;
 use http::{Request, header};
 use http_body_util::{BodyExt, Empty, Limited};

@@ -10,8 +10,8 @@
 
 use super::{backoff::Backoff, nscl::Nscl};
 use crate::request::Desk;
-use banyan_binding::http::{self as binding, ReceivedChannelRequest, asked};
 use banyan_codec::{Limits, Style, response_notify_body};
+use banyan_http::{self as binding, ReceivedChannelRequest, asked};
 use banyan_model::{Body, Method, RequestPrimitive, ResponsePrimitive, StatusCode, value::Struct};
 use std::{
     sync::Arc,

@@ -4,11 +4,11 @@
 //! Invariant: the file is complete or absent; it is written under a temporary name and renamed once it is durable.
 
 use super::connection::RootKey;
-use banyan_binding::session::Key;
 use banyan_model::{
     Timestamp,
     security::{KEY_OCTETS, M2mNodeId, read_hex},
 };
+use banyan_net::session::Key;
 use data_encoding::HEXLOWER;
 use serde::Deserialize;
 use std::{

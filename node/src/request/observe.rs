@@ -2,12 +2,12 @@
 
 use super::{Desk, ResponsibleShard};
 use crate::subtree::{Arrived, FirstInstance, Observer, ShardError, ShardHandle};
-use banyan_binding::{FairPermit, FairPool, tenant};
 use banyan_model::{
     Entity, Path, Timestamp,
     path::Slot,
     placement::{NodeId, ShardId},
 };
+use banyan_net::{FairPermit, FairPool, tenant};
 use banyan_proto::v1;
 use futures_util::{Stream, future::Either, stream};
 

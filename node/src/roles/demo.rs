@@ -30,7 +30,7 @@ mod tests;
 
 pub use gateway::Participant;
 
-use banyan_binding::http::SendError;
+use banyan_http::SendError;
 use futures_util::future::LocalBoxFuture;
 use listener::Listener;
 use print::Printer;

@@ -16,8 +16,8 @@ use crate::{
     roles::node::{self, Node, RunError, StartError},
     security::{Keys, KeysError},
 };
-use banyan_binding::http::{Client, ClientConfig};
 use banyan_edge::Edge;
+use banyan_http::{Client, ClientConfig};
 use banyan_model::security::M2mNodeId;
 use banyan_program::{error_chain::causes, output, signals};
 use banyan_storage::DiskHealth;

@@ -21,9 +21,9 @@ use crate::{
         uplink::{MidConnector, NsclUplink, PlainConnector},
     },
 };
-use banyan_binding::mid::{ConnectorConfig, PskConnector, PskError};
 use banyan_edge::Edge;
 use banyan_metrics::Page;
+use banyan_net::mid::{ConnectorConfig, PskConnector, PskError};
 use banyan_program::{output, signals};
 use clap::Args;
 use futures_util::future::BoxFuture;

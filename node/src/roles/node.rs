@@ -20,11 +20,11 @@ use crate::{
     security::Keys,
     subtree::Shards,
 };
-use banyan_binding::tls::{Certificates, ClientFiles, KeyFiles, ReloadingTls};
 use banyan_client::{Client, Tls};
 use banyan_model::placement::{
     MergeProgress, MergeStep, NodeId, Shard, ShardId, SlotHistogram, SplitProgress, SplitStep,
 };
+use banyan_net::tls::{Certificates, ClientFiles, KeyFiles, ReloadingTls};
 use banyan_program::{output, signals};
 use banyan_proto::v1;
 use banyan_raft::{Group, Groups, Links};
@@ -91,7 +91,7 @@ pub enum StartError {
     Directory(#[from] DirectoryError),
     /// TLS of the hand-over port could not be set up.
     #[error("TLS of the hand-over port")]
-    Handover(#[from] banyan_binding::tls::TlsError),
+    Handover(#[from] banyan_net::tls::TlsError),
     /// The client for the other nodes could not be set up.
     #[error("the way to the other nodes")]
     Client(#[from] banyan_client::ConfigError),

@@ -1,7 +1,7 @@
 //! Mutual TLS of the node's port. The files are watched, so a renewed certificate needs no restart.
 
-use banyan_binding::tls::{ClientFiles, KeyFiles, ReloadingTls, TlsError};
 use banyan_client::Tls;
+use banyan_net::tls::{ClientFiles, KeyFiles, ReloadingTls, TlsError};
 use futures_util::{Stream, stream};
 use std::{io, sync::Arc, time::Duration};
 use tokio::{

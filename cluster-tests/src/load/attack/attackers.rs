@@ -7,9 +7,11 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use banyan_binding::mid::{ConnectorConfig, PskConnector};
-use banyan_binding::session::Key;
-use banyan_binding::tls::ClientConfig;
+use banyan_net::{
+    mid::{ConnectorConfig, PskConnector},
+    session::Key,
+    tls::ClientConfig,
+};
 use banyan_test_certificates::Factory;
 use futures_util::future::join_all;
 use parking_lot::Mutex;

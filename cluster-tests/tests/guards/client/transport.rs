@@ -3,9 +3,11 @@
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use banyan_binding::mid::{ConnectorConfig, PskConnector};
-use banyan_binding::session::Key;
-use banyan_binding::tls::ClientConfig;
+use banyan_net::{
+    mid::{ConnectorConfig, PskConnector},
+    session::Key,
+    tls::ClientConfig,
+};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio_rustls::TlsConnector;

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA256, digest};
-use banyan_binding::identity::{device_key, device_password};
+use banyan_http::identity::{device_key, device_password};
 use banyan_program::clock;
 use banyan_proto::v1::keys_question::Kind;
 use banyan_proto::v1::{CreateToken, ImportKeys, ProvisionedKey, RevokeKeys, RevokeToken};

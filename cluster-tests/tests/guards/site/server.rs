@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::process::Command;
 use std::sync::{Arc, OnceLock};
 
-use banyan_binding::tls::{self, ClientConfig};
+use banyan_net::tls::{self, ClientConfig};
 use cluster_tests::binaries;
 use cluster_tests::cluster::free_ports;
 use cluster_tests::device::Device;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use banyan_binding::mid::{ConnectorConfig, PskConnector};
+use banyan_net::mid::{ConnectorConfig, PskConnector};
 use banyan_test_certificates::Factory;
 use cluster_tests::certificates::tls_client;
 use cluster_tests::cluster::{Cluster, Config};

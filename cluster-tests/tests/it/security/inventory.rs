@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::process::{Command, Stdio};
 
-use banyan_binding::mid::{SUITES, SUITES_1_3};
+use banyan_net::mid::{SUITES, SUITES_1_3};
 use banyan_test_certificates::{Factory, alt_names};
 use cluster_tests::certificates::openssl_options;
 use cluster_tests::cluster::Config;

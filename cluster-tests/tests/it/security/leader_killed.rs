@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use banyan_binding::mid::{ConnectorConfig, PskConnector};
+use banyan_net::mid::{ConnectorConfig, PskConnector};
 use futures_util::{StreamExt, stream};
 
 use super::handshake;

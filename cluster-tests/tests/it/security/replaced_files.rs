@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use banyan_binding::tls::ClientConfig;
+use banyan_net::tls::ClientConfig;
 use banyan_test_certificates::Factory;
 use cluster_tests::certificates::{openssl_options, tls_client};
 use cluster_tests::cluster::{Cluster, Config};

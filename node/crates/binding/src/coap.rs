@@ -40,4 +40,4 @@ pub use server::{Answer, Limits, MessageCounters, Request, Server, Service};
 pub use socket::{DatagramPath, DatagramSocket};
 pub use transfer::TransferLimits;
 
-pub use crate::request::readings::store_senml as store_readings;
+pub use banyan_http::request::readings::store_senml as store_readings;

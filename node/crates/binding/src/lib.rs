@@ -1,35 +1,87 @@
-//! The protocol bindings of TS 102 921: they turn requests into `RequestPrimitive`s and `ResponsePrimitive`s into
-//! answers, and make no decisions in between.
+//! The paths that this crate had in releases 0.1.0 to 0.3.0 (docs/decisions/0087).
 //!
-//! In reading order: [`handler`] is the interface to the component that answers. `request` has what no protocol owns,
-//! among it [`identity`], which determines the requestingEntity. [`session`] describes a proved channel of mId and
-//! [`mid`] sets such channels up, [`tls`] reads key files. [`Acceptor`] takes connections for every protocol: [`http`] is
-//! Annex C (server and client), [`coap`] Annex D, [`mqtt`] takes values, [`websocket`] brings them from browsers. The limits in each `Config` bound the cost of a peer's input; no
-//! input can make a connection's task panic, let alone the process.
+//! The code is in `banyan-net`, `banyan-http`, `banyan-coap` and `banyan-mqtt`. Nothing in the product depends on this crate, and
+//! it gets no new names.
 
-mod acceptor;
-mod peer;
-mod percent;
-mod proxied;
-mod request;
+mod client;
+mod renamed;
 
-pub mod handler;
-pub mod mid;
-pub mod session;
-pub mod tls;
+pub use banyan_http::Handler;
+pub use banyan_net::{Acceptor, Budget, HalfOpen, NewConnection, Proxied, RequestRates, Share};
 
 pub mod coap;
-pub mod http;
-pub mod mqtt;
-mod renamed;
-pub mod websocket;
 
-pub use acceptor::{Acceptor, HalfOpen, NewConnection};
-pub use handler::Handler;
-pub use proxied::Proxied;
-pub use request::{
-    budget::{Budget, Share},
-    identity,
-    pool::{FairPermit, FairPool},
-    rates::{RequestRates, tenant},
-};
+/// The interface to the component that responds to requests.
+pub mod handler {
+    pub use crate::renamed::handler::*;
+    pub use banyan_http::handler::{
+        EventId, Exchange, Handler, LineStream, Lines, ListingError, LiveContent, LiveEnd, LiveEvent,
+        LiveSelection, LiveStream, NextLines, NoEventId, Page, Pages, SelectedLines, Selection, SentCallback,
+    };
+}
+
+/// The HTTP server, client and mapping.
+pub mod http {
+    pub use crate::{
+        client::{Client, Relay},
+        renamed::http::*,
+    };
+    pub use banyan_http::{
+        AnswerBody, Binding, BufferedBody, CORRELATION_ID, Caller, ClientConfig, Config, ConnectFuture, Hop,
+        OutgoingChannelRequest, Reach, ReceivedChannelRequest, RequestBody, RequestDetails, RequestTap,
+        Response, ResponseBody, SendError, Server, ServerConfig, Service, UPLINK_TIMEOUT, Uplink, asked,
+        channel_response, http_status, refusal, request_notify, response, response_notify, sending_ended,
+        serve, status_code,
+    };
+    pub use banyan_net::{AcceptFuture, Channel, PerSecond, Plain, RefusalCounters, Stream};
+}
+
+/// Identification of the requestingEntity.
+pub mod identity {
+    pub use crate::renamed::identity::*;
+    pub use banyan_http::identity::{
+        Claims, Credential, CredentialError, Credentials, Digest, Field, Identification, Identity,
+        LookUpFuture, OpenMode, ResolveFuture, SclIdentity, SclRegistry, Secret, Texts, TokenClaim,
+        TokenLookup, certificate_alias, device_key, device_password,
+    };
+    pub use banyan_net::Peer;
+}
+
+/// TLS with pre-shared keys for mId.
+pub mod mid {
+    pub use banyan_net::mid::{
+        CONNECTION_LABEL, ConnectorConfig, KeyLookup, LEGACY_SUITE, Psk, PskConfig, PskConnector, PskError,
+        SUITES, SUITES_1_3,
+    };
+}
+
+pub mod mqtt;
+
+/// Sessions of mId.
+pub mod session {
+    pub use crate::renamed::session::*;
+    pub use banyan_net::session::{Connection, CreationGuard, Key, KeyOwner, Session};
+}
+
+/// TLS channels and key files.
+pub mod tls {
+    pub use crate::renamed::tls::*;
+    pub use banyan_net::tls::{
+        CertificateChannel, CertificateDer, Certificates, ClientConfig, ClientFiles, KeyFiles, OldSuites,
+        Owners, ReloadingTls, ServerConfig, TlsError, client, has_nothing_in_common, public_client, server,
+        unverified,
+    };
+
+    /// Fields of X.509 certificates.
+    pub mod certificate {
+        pub use crate::renamed::tls::certificate::*;
+        pub use banyan_net::tls::certificate::{
+            CertificateError, common_name, dns_names, expires, fingerprint, serial, sha256, uris,
+        };
+    }
+}
+
+/// WebSocket streams.
+pub mod websocket {
+    pub use banyan_net::websocket::{HandshakeError, WebSocket, accept, is_request};
+}

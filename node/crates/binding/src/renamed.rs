@@ -33,24 +33,24 @@ pub(crate) mod http {
 pub(crate) mod identity {
     #[doc(hidden)]
     #[deprecated(since = "0.3.0", note = "renamed to `TokenClaim`")]
-    pub type Claim = crate::request::identity::TokenClaim;
+    pub type Claim = crate::identity::TokenClaim;
     #[doc(hidden)]
     #[deprecated(since = "0.2.0", note = "renamed to `LookUpFuture`")]
-    pub type LookingUp<'a> = crate::request::identity::LookUpFuture<'a>;
+    pub type LookingUp<'a> = crate::identity::LookUpFuture<'a>;
     #[doc(hidden)]
     #[deprecated(since = "0.2.0", note = "renamed to `SclIdentity`")]
-    pub type OfScl<R> = crate::request::identity::SclIdentity<R>;
+    pub type OfScl<R> = crate::identity::SclIdentity<R>;
     #[doc(hidden)]
     #[deprecated(since = "0.2.0", note = "renamed to `OpenMode`")]
-    pub type Open = crate::request::identity::OpenMode;
+    pub type Open = crate::identity::OpenMode;
     #[doc(hidden)]
-    pub use crate::request::identity::SclRegistry as Registered;
+    pub use crate::identity::SclRegistry as Registered;
     #[doc(hidden)]
     #[deprecated(since = "0.2.0", note = "renamed to `ResolveFuture`")]
-    pub type Resolving<'a> = crate::request::identity::ResolveFuture<'a>;
+    pub type Resolving<'a> = crate::identity::ResolveFuture<'a>;
     #[doc(hidden)]
     #[deprecated(since = "0.2.0", note = "renamed to `Identification`")]
-    pub type Said = crate::request::identity::Identification;
+    pub type Said = crate::identity::Identification;
 }
 pub(crate) mod session {
     #[doc(hidden)]

@@ -10,8 +10,9 @@ use crate::{
     sessions::{LIFETIME, Sessions},
     throttle::Throttle,
 };
-use banyan_binding::{http::Response, identity::Peer};
 use banyan_client::Client;
+use banyan_http::Response;
+use banyan_net::Peer;
 use banyan_proto::v1::AuditEvent;
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode, header, uri::PathAndQuery};
 use http_body_util::{BodyExt, Limited};

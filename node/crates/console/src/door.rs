@@ -1,8 +1,9 @@
 //! Sends requests of the console to the SCL, in the name of the entity in `From`.
 
 use crate::reply;
-use banyan_binding::{http::Response, identity::Peer};
+use banyan_http::Response;
 use banyan_model::{Path, Scl, channel};
+use banyan_net::Peer;
 use http::{HeaderMap, HeaderValue, Method, Request, header, uri::PathAndQuery};
 use hyper::body::Incoming;
 use std::sync::Arc;

@@ -6,7 +6,7 @@
 
 use crate::reply;
 use aws_lc_rs::digest::{SHA256, digest};
-use banyan_binding::http::Response;
+use banyan_http::Response;
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 

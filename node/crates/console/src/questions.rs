@@ -7,12 +7,12 @@ use crate::{
     overview::{Overview, Selection},
     reply::{json, refusal},
 };
-use banyan_binding::http::Response;
 use banyan_client::{
     Client,
     cluster::{self, Cluster},
     stored,
 };
+use banyan_http::Response;
 use banyan_model::{Entity, Path, Scl, Timestamp};
 use banyan_proto::v1::{
     DirectoryState, ExplainRequest, Method, StoredQuestion, SubscriptionsQuestion, admin_client::AdminClient,

@@ -8,10 +8,8 @@
 
 pub use crate::renamed::recorder::*;
 
-use banyan_binding::{
-    http::{RequestTap, Response},
-    identity::Peer,
-};
+use banyan_http::{RequestTap, Response};
+use banyan_net::Peer;
 use banyan_program::clock;
 use http::{Request, header};
 use parking_lot::Mutex;
@@ -180,7 +178,7 @@ fn now_ms() -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use banyan_binding::http::ResponseBody;
+    use banyan_http::ResponseBody;
     use bytes::Bytes;
 
     fn play(recorder: &Recorder, path: &str, status: u16) -> bool {

@@ -1,6 +1,6 @@
 //! Answers of the console itself, with restrictions for browsers.
 
-use banyan_binding::http::Response;
+use banyan_http::Response;
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue, StatusCode, header};
 use serde::Serialize;

@@ -107,7 +107,7 @@ impl Files {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use banyan_binding::tls::{ClientFiles, KeyFiles, server};
+    use banyan_net::tls::{ClientFiles, KeyFiles, server};
     use std::{fs, os::unix::fs::PermissionsExt};
 
     #[test]

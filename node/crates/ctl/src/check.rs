@@ -10,11 +10,9 @@ use crate::{
     status::{Cluster, attention},
     token,
 };
-use banyan_binding::{
-    http::{Client, ClientConfig, SendError},
-    tls,
-};
+use banyan_http::{Client, ClientConfig, SendError};
 use banyan_model::Timestamp;
+use banyan_net::tls;
 use banyan_program::clock;
 use bytes::Bytes;
 use clap::Args;

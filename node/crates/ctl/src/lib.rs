@@ -38,9 +38,10 @@ pub use sealed::FileError;
 
 use crate::{members::Members, output::Output};
 use banyan_backup::Place;
-use banyan_binding::{http::SendError, tls::TlsError};
 use banyan_client::{Tls, TransportError, admin};
+use banyan_http::SendError;
 use banyan_model::{Scl, Timestamp};
+use banyan_net::tls::TlsError;
 use banyan_proto::v1::{
     KeysQuestion, NodeStatus, StatusRequest, StepDownRequest, admin_client::AdminClient, keys_answer,
     keys_question,

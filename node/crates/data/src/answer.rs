@@ -1,7 +1,7 @@
 //! A long answer, read part by part.
 
 use crate::{DataError, edge::Edge, print::Row};
-use banyan_binding::http::AnswerBody;
+use banyan_http::AnswerBody;
 use bytes::{Bytes, BytesMut};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::Value;

@@ -1,10 +1,8 @@
 //! The edge that a command talks to, and who asks.
 
 use crate::{DataError, address::Address, print::Output};
-use banyan_binding::{
-    http::{AnswerBody, Client, ClientConfig, SendError},
-    tls::{self, KeyFiles},
-};
+use banyan_http::{AnswerBody, Client, ClientConfig, SendError};
+use banyan_net::tls::{self, KeyFiles};
 use bytes::Bytes;
 use clap::Args;
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, header};

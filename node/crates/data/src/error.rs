@@ -1,6 +1,7 @@
 //! Reasons why a command fails, and what scripts learn of them.
 
-use banyan_binding::{http::SendError, tls::TlsError};
+use banyan_http::SendError;
+use banyan_net::tls::TlsError;
 use std::{io, path::PathBuf};
 
 /// Failure of a command.

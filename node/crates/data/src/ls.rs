@@ -7,7 +7,7 @@ use crate::{
     edge::{Edge, JSON_LINES, NOTHING, Options},
     print::{self, Output, Row, Table},
 };
-use banyan_binding::http::SendError;
+use banyan_http::SendError;
 use banyan_program::{exit_reason, output::note, table};
 use clap::Args;
 use futures_util::{StreamExt, stream};

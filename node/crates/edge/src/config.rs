@@ -33,12 +33,10 @@
 //! people = "people.toml"             # people who may sign in
 //! ```
 
-use banyan_binding::{
-    http::Reach,
-    tls::{self, Certificates, KeyFiles, TlsError},
-};
+use banyan_http::Reach;
 use banyan_management::mapping::Mapping;
 use banyan_model::{Scl, uri::is_http_origin};
+use banyan_net::tls::{self, Certificates, KeyFiles, TlsError};
 use banyan_program::{
     settings,
     settings_sample::{self, SampleTable},

@@ -13,7 +13,7 @@ mod reload;
 mod removed_devices;
 mod token_watches;
 
-pub(crate) use banyan_binding::identity::CredentialWatch;
+pub(crate) use banyan_http::identity::CredentialWatch;
 pub(crate) use pages::host_header;
 
 use crate::{
@@ -22,8 +22,8 @@ use crate::{
     config::millis,
     metrics::Metrics,
 };
-use banyan_binding::{RequestRates, http::PerSecond};
 use banyan_client::Client;
+use banyan_net::{PerSecond, RequestRates};
 use identity::CurrentCredentials;
 use parking_lot::Mutex;
 use pools::Pools;

@@ -19,16 +19,12 @@ use crate::{
     metrics::{CountingService, Metrics},
     outbound::{Outbound, Sender},
 };
-use banyan_binding::{
-    Acceptor, Budget,
-    http::{
-        self as binding, Binding, Channel, Client, RefusalCounters, Relay, Server, ServerConfig, Service,
-    },
-    identity::Identity,
-    tls,
-};
 use banyan_console::Recorder;
+use banyan_http::{
+    self as binding, Binding, Client, Relay, Server, ServerConfig, Service, identity::Identity,
+};
 use banyan_model::{Scl, primitive::ReferencePoint};
+use banyan_net::{Acceptor, Budget, Channel, RefusalCounters, tls};
 use std::{
     io,
     net::SocketAddr,
@@ -77,7 +73,7 @@ pub enum StartError {
     Config(#[from] ConfigError),
     /// TLS with pre-shared keys cannot be set up.
     #[error("mid.listen_psk or coap.listen_dtls")]
-    Psk(#[from] banyan_binding::mid::PskError),
+    Psk(#[from] banyan_net::mid::PskError),
     /// A port cannot be opened.
     #[error("failed to listen on {address}")]
     Listen {

@@ -11,13 +11,10 @@ pub(crate) use history::History;
 pub(crate) use requests::{CountingService, OneM2mOutcome};
 pub(crate) use strangers::Strangers;
 
-use banyan_binding::{
-    http::{Channel, RefusalCounters},
-    tls::Certificates,
-};
 use banyan_client::{Client, RequestError};
 use banyan_console::Recorder;
 use banyan_metrics::{Counter, Gauge, Page, by, counters};
+use banyan_net::{Channel, RefusalCounters, tls::Certificates};
 use coap::CoapMetrics;
 use history::Totals;
 use listener::{CountingChannel, Listener};

@@ -1,6 +1,6 @@
 //! Health check of one process by another of the same program, for containers without other tools.
 
-use banyan_binding::http::{Client, ClientConfig, SendError};
+use banyan_http::{Client, ClientConfig, SendError};
 use bytes::Bytes;
 use http::{Request, StatusCode};
 use std::{net::SocketAddr, time::Duration};

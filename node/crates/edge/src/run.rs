@@ -13,9 +13,10 @@ use crate::{
     open_files,
     outbound::{self, Outbounds, Sender},
 };
-use banyan_binding::http::{self as binding, Channel, Uplink};
 use banyan_client::Client;
+use banyan_http::{self as binding, Uplink};
 use banyan_model::{Scl, primitive::ReferencePoint};
+use banyan_net::Channel;
 use futures_util::future::BoxFuture;
 use std::{
     collections::HashMap,

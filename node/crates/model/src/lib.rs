@@ -10,7 +10,7 @@
 //! - `query`: the answers to RETRIEVE and discovery
 //! - `placement`: the shards, their replicas and the nodes that have them
 //!
-//! The modules of the first four are public in the crate itself: `banyan_model::path`.
+//! The modules of the first four are public in the crate itself: `crate::path`.
 
 mod vocabulary;
 pub use vocabulary::*;

@@ -6,7 +6,7 @@ use super::{
     Cast, DemoError, TimeLimits, body, id,
     step::{JSON, Player, Request, TEXT, XML},
 };
-use banyan_binding::http::{Client, ClientConfig, SendError};
+use banyan_http::{Client, ClientConfig, SendError};
 use bytes::Bytes;
 use http::{HeaderValue, header};
 use std::{net::SocketAddr, time::Duration};

@@ -1,11 +1,9 @@
 //! The subscriber: a small HTTP server on the loopback interface that receives notifies.
 
-use banyan_binding::{
-    http::{Response, Server, Service},
-    identity::Peer,
-};
 use banyan_codec::{Expect, Format, Limits, decode};
+use banyan_http::{Response, Server, Service};
 use banyan_model::{Body, Representation, Value};
+use banyan_net::Peer;
 use bytes::Bytes;
 use http::{Method, Request, StatusCode};
 use http_body_util::{BodyExt, Limited};

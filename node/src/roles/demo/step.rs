@@ -1,7 +1,7 @@
 //! One step of the demo: a request, the expected response, and the printing of both.
 
 use super::{DemoError, listener::Listener, print::Printer};
-use banyan_binding::http::{Client, ClientConfig, SendError};
+use banyan_http::{Client, ClientConfig, SendError};
 use bytes::Bytes;
 use http::{HeaderMap, Method, Response, Uri, header};
 use std::{mem, time::Duration};

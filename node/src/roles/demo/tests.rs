@@ -5,15 +5,13 @@ use super::{
     DemoError, DevicePorts, TimeLimits, listener, perform,
     print::{Printer, indent},
 };
-use banyan_binding::{
-    http::{Client, ClientConfig, Response, Server, Service},
-    identity::Peer,
-};
 use banyan_codec::{Expect, Format, Limits, NotifyContent, decode_content, encode_representation, notify};
+use banyan_http::{Client, ClientConfig, Response, Server, Service};
 use banyan_model::{
     Body, Representation, ResourceType, StatusCode, Value,
     value::{Content, ContentForm, Struct},
 };
+use banyan_net::Peer;
 use bytes::Bytes;
 use http::{Method, Request, header};
 use http_body_util::BodyExt;

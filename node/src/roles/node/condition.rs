@@ -9,7 +9,6 @@ use crate::{
     security::Keys,
     subtree::{Shards, SubscriptionBacklog},
 };
-use banyan_binding::tls::Certificates;
 use banyan_metrics::{Page, ProcessUsage};
 use banyan_model::{
     Path,
@@ -17,6 +16,7 @@ use banyan_model::{
     placement::{Shard, ShardId},
     saf::Rcat,
 };
+use banyan_net::tls::Certificates;
 use banyan_proto::v1;
 use banyan_raft::{Copy, CopyError, Group, GroupStatus, Groups, NotLeader};
 use banyan_storage::{DiskHealth, GroupId, Stats, Store};

@@ -4,7 +4,7 @@
 //! upload, and makes the answer anew: its ETag tells whether it is still the same.
 
 use super::{Code, Message, mapping::entity_tag, option};
-use crate::{Budget, Share};
+use banyan_net::{Budget, Share};
 use bytes::BytesMut;
 use lru::LruCache;
 use parking_lot::Mutex;

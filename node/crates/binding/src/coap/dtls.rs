@@ -11,15 +11,12 @@ mod session;
 pub(super) use session::Session;
 
 use super::{DatagramPath, DatagramSocket, Link, Server, link::Route, proof::Challenges, udp};
-use crate::{
-    mid::PskError,
-    request::{rates::Rates, source::Source},
-};
 use banyan_metrics::Gauge;
 use banyan_model::{
     Timestamp,
     security::{KeyRef, M2mNodeId},
 };
+use banyan_net::{Rates, Source, mid::PskError};
 use banyan_program::clock;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;

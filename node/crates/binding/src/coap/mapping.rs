@@ -1,12 +1,9 @@
 //! Translates a request of CoAP into one of HTTP, and its response back (docs/standard/bindings.md 4, 8; RFC 8075).
 
 use super::{Answer, Code, Message, OCTETS, formats, option};
-use crate::{
-    http::{ErrorText, Response},
-    percent,
-    request::readings::guess_media_type,
-};
 use aws_lc_rs::digest;
+use banyan_http::{ErrorText, Response, request::readings::guess_media_type};
+use banyan_net::percent;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode, Uri, Version, header};

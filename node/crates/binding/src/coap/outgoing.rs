@@ -6,7 +6,8 @@ use super::{
     mapping::{self, ETSI_HEADERS, HOPS_MAX, REQUESTING_ENTITY, text},
     option, udp,
 };
-use crate::{http::Transport, percent};
+use banyan_http::Transport;
+use banyan_net::percent;
 use banyan_program::error_chain::with_causes;
 use bytes::Bytes;
 use data_encoding::HEXLOWER;

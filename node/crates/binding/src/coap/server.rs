@@ -10,11 +10,8 @@ use super::{
     proof::Challenges,
     replies::Replies,
 };
-use crate::{
-    Budget,
-    request::{rates::Rates, source::Source},
-};
 use aws_lc_rs::digest;
+use banyan_net::{Budget, Rates, Source};
 use banyan_program::clock;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;

@@ -1,7 +1,7 @@
 //! CoAP over TCP (RFC 8323).
 
 use super::{Code, Link, LinkError, Message, Server, link::Route};
-use crate::{HalfOpen, http::Stream};
+use banyan_net::{HalfOpen, Stream};
 use bytes::{Bytes, BytesMut};
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{

@@ -10,7 +10,7 @@ use super::{
     connection::{Limits, SubscriptionAnswer},
     string,
 };
-use crate::request::identity::Secret;
+use banyan_http::identity::Secret;
 use bytes::{Bytes, BytesMut};
 use rmqtt_codec::{
     error::DecodeError,

@@ -1,7 +1,7 @@
 //! CONNECT, with which a client logs in.
 
 use super::{Message, codec::Fault};
-use crate::request::identity::Secret;
+use banyan_http::identity::Secret;
 use std::{num::NonZeroU16, time::Duration};
 
 /// Longest time for which a session is kept without a connection, and that for clients of version 3, which name none.

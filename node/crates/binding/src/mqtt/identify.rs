@@ -1,14 +1,12 @@
 //! Identifies clients in the same way as the HTTP binding: by password, token or certificate.
 
 use super::{Login, LoginRefusal};
-use crate::{
-    percent,
-    request::{
-        claims::{Claims, Field},
-        identity::{CredentialRef, Identification, Identity, Peer, Secret, TokenClaim},
-    },
+use banyan_http::{
+    identity::{CredentialRef, Identification, Identity, Secret, TokenClaim},
+    request::claims::{Claims, Field},
 };
 use banyan_model::{Entity, Refusal, Scl, StatusCode};
+use banyan_net::{Peer, percent};
 use base64::{Engine, prelude::BASE64_STANDARD};
 
 /// A client that has logged in.

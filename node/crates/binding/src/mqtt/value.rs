@@ -1,8 +1,8 @@
 //! Makes a request of a value.
 
 use super::Message;
-use crate::request::readings;
 use banyan_codec::readings::{Arrival, NewBatch, READINGS_MAX};
+use banyan_http::request::readings;
 use banyan_model::{
     Body, Entity, Method, Path, Refusal, RequestPrimitive, StatusCode, readings::ReadingsRequest,
 };

@@ -1,21 +1,6 @@
-//! Tests of the HTTP binding over a loopback port: raw requests as data, and a fake tree behind it. MQTT and CoAP need no port.
+//! Tests of MQTT and CoAP.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests, too")]
 
-mod bench;
-mod calling;
-
-mod clients;
 mod coap;
-mod credentials;
-mod half_closed;
-mod hostile;
-mod listing;
-mod live;
-mod mapping;
 mod mqtt;
-mod outwards;
-mod psk;
-mod readings;
-mod relay;
-mod secure;

@@ -4,20 +4,23 @@
 mod limits;
 mod pieces;
 
-use crate::bench::scl;
-use banyan_binding::{
-    identity::{Credential, Credentials, OpenMode, Peer, Secret},
-    mqtt::{
-        Acceptance, Client, Closing, Connection, Delivery, End, Event, Fault, Limits, Login, LoginRefusal,
-        Message, MessageRefusal, QoS, RefusalCause, RetainedWanted, Subscription, SubscriptionAnswer, log_in,
-        value,
-    },
+use banyan_binding::mqtt::{
+    Acceptance, Client, Closing, Connection, Delivery, End, Event, Fault, Limits, Login, LoginRefusal,
+    Message, MessageRefusal, QoS, RefusalCause, RetainedWanted, Subscription, SubscriptionAnswer, log_in,
+    value,
 };
+use banyan_http::identity::{Credential, Credentials, OpenMode, Secret};
 use banyan_model::{Body, Entity, Path, Value, readings::ReadingsRequest, value::ContentForm};
+use banyan_net::Peer;
 use std::{
     num::{NonZeroU16, NonZeroU32},
     time::{Duration, Instant},
 };
+
+fn scl() -> banyan_model::Scl {
+    let founded_at = banyan_model::Timestamp(0);
+    banyan_model::Scl { id: "nscl".to_owned(), base: "/m2m".to_owned(), authorities: Vec::new(), founded_at }
+}
 
 const PACKET_BYTES_MAX: usize = 1_000;
 const LIMITS: Limits = Limits {

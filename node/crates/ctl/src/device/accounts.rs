@@ -9,8 +9,8 @@ use crate::{
     tree::{Tree, missing},
 };
 use aws_lc_rs::{digest, rand};
-use banyan_binding::identity::{certificate_alias, device_password};
 use banyan_client::keys::DeviceStatus;
+use banyan_http::identity::{certificate_alias, device_password};
 use banyan_model::{
     Body, Method, Path as ResourcePath, Representation, ResourceType, Value, security::KEY_OCTETS,
 };

@@ -1,10 +1,8 @@
 //! Client for the Secrets of the Kubernetes API server.
 
 use super::SecretsError;
-use banyan_binding::{
-    http::{Client, ClientConfig, SendError},
-    tls,
-};
+use banyan_http::{Client, ClientConfig, SendError};
+use banyan_net::tls;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use bytes::Bytes;
 use http::{Method, Request, StatusCode, header};

@@ -4,8 +4,8 @@
 
 use super::*;
 use crate::tests::{Answering, web};
-use banyan_binding::tls::{self, KeyFiles};
 use banyan_client::{Tls, connect};
+use banyan_net::tls::{self, KeyFiles};
 use banyan_program::error_chain::with_causes;
 use banyan_proto::v1::{StatusRequest, admin_client::AdminClient};
 use base64::{Engine, prelude::BASE64_STANDARD};

@@ -1,6 +1,6 @@
 //! A small HTTP server; a function answers every request.
 
-use banyan_binding::tls::ServerConfig;
+use banyan_net::tls::ServerConfig;
 use bytes::Bytes;
 use http::{Request, Response};
 use http_body_util::{BodyExt, Full};

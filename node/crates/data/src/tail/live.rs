@@ -7,7 +7,7 @@ use crate::{
     events::{Event, EventReader},
     print::Row,
 };
-use banyan_binding::http::AnswerBody;
+use banyan_http::AnswerBody;
 use banyan_program::{backoff::Backoff, exit_reason, output::note};
 use http::Method;
 use std::{collections::VecDeque, time::Duration};

@@ -1,6 +1,6 @@
 //! Contacts that can be called from here.
 
-use banyan_binding::http::Client;
+use banyan_http::Client;
 use banyan_model::Scl;
 
 /// Checks which contacts can be called from here.

@@ -7,18 +7,17 @@ use super::{
     route, text_content,
 };
 use crate::{guard::Guard, metrics::Metrics};
-use banyan_binding::{
-    Handler,
-    handler::{Exchange, LiveSelection, LiveStream, SelectedLines, Selection},
-    http::Hop,
-    identity::Peer,
-};
 use banyan_client::{Client, RequestError};
+use banyan_http::{
+    Handler, Hop,
+    handler::{Exchange, LiveSelection, LiveStream, SelectedLines, Selection},
+};
 use banyan_model::{
     Body, Method, Path, Refusal, RequestPrimitive, ResourceType, ResponsePrimitive, StatusCode, Uri, channel,
     primitive::{Listing, ReferencePoint},
     value::Struct,
 };
+use banyan_net::Peer;
 use std::{sync::Arc, time::Duration};
 use tokio::time;
 use tracing::{debug, error};

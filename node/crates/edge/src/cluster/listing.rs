@@ -5,15 +5,13 @@
 //!
 //! Invariant: a listing counts towards the limit until its last page was taken or its connection is gone.
 
-use banyan_binding::{
-    FairPermit,
-    handler::{ListingError, Page, Pages},
-};
 use banyan_client::Client;
+use banyan_http::handler::{ListingError, Page, Pages};
 use banyan_model::{
     Body, RequestPrimitive, StatusCode, Value,
     primitive::{ListPlace, Listing},
 };
+use banyan_net::FairPermit;
 use futures_util::stream;
 use std::time::Duration;
 use tokio::time::Instant;

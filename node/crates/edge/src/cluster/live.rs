@@ -6,15 +6,15 @@
 
 use super::{Forwarder, text_content};
 use crate::metrics::GaugeGuard;
-use banyan_binding::{
-    FairPermit, Handler,
-    handler::{EventId, LiveContent, LiveEnd, LiveEvent, LiveSelection, LiveStream},
-};
 use banyan_client::{
     RequestError,
     observe::{Arrival, News, Observation, Observer, Position},
 };
 use banyan_codec::readings::stored;
+use banyan_http::{
+    Handler,
+    handler::{EventId, LiveContent, LiveEnd, LiveEvent, LiveSelection, LiveStream},
+};
 use banyan_metrics::Gauge;
 use banyan_model::{
     Path, Refusal, Representation, RequestPrimitive, ResourceType, ResponsePrimitive, StatusCode, Value,
@@ -22,6 +22,7 @@ use banyan_model::{
     primitive::Listing,
     readings::{MeasuredInstance, READINGS, ReadingsQuery, ReadingsRequest},
 };
+use banyan_net::FairPermit;
 use futures_util::stream;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};

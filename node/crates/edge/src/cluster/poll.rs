@@ -14,13 +14,13 @@ use crate::{
     config::{Config, millis},
     guard::Guard,
 };
-use banyan_binding::{
-    FairPermit,
-    handler::{Exchange, SentCallback},
-    http::sending_ended,
-};
 use banyan_client::Client;
+use banyan_http::{
+    handler::{Exchange, SentCallback},
+    sending_ended,
+};
 use banyan_model::{Path, RequestPrimitive, ResponsePrimitive, StatusCode};
+use banyan_net::FairPermit;
 use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;

@@ -8,15 +8,16 @@ mod merge;
 mod selected;
 
 use super::Forwarder;
-use banyan_binding::{
-    FairPermit, Handler,
+use banyan_client::Client;
+use banyan_http::{
+    Handler,
     handler::{LineStream, Lines, ListingError, SelectedLines, Selection},
 };
-use banyan_client::Client;
 use banyan_model::{
     Body, RequestPrimitive, ResponsePrimitive, StatusCode,
     readings::{ReadingsPage, ReadingsRequest},
 };
+use banyan_net::FairPermit;
 use futures_util::stream;
 use selected::Selected;
 use std::{mem, time::Duration};

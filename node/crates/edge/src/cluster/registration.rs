@@ -7,12 +7,12 @@ mod links;
 use super::now;
 use crate::{config::IvalPolicy, metrics::Metrics};
 use audit::Audit;
-use banyan_binding::{identity::Peer, tls::certificate};
 use banyan_client::Client;
 use banyan_model::{
     Body, Method, Refusal, RequestPrimitive, ResourceType, Scl, StatusCode, Timestamp, Value, validate,
     value::{Representation, Struct},
 };
+use banyan_net::{Peer, tls::certificate};
 use links::Links;
 use std::sync::Arc;
 

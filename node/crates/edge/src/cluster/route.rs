@@ -1,7 +1,7 @@
 //! Routes to the resources of other SCLs, from the cluster.
 
-use banyan_binding::http::Hop;
 use banyan_client::Client;
+use banyan_http::Hop;
 use banyan_model::{Refusal, StatusCode, route::MATCHED_BY_WAY_OF};
 use banyan_proto::v1::Routed;
 use std::time::Duration;

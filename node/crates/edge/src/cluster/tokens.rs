@@ -5,11 +5,11 @@
 //! an answer that was under way then is not cached. If the edge cannot reach the cluster, a revoked token ends with its
 //! minute. The two caches are bounded and separate, so that invented tokens do not displace real ones.
 
-use banyan_binding::identity::{Digest, LookUpFuture, TokenLookup};
 use banyan_client::{
     Client, RequestError,
     keys::{Closure, Closures, Token},
 };
+use banyan_http::identity::{Digest, LookUpFuture, TokenLookup};
 use banyan_model::{Entity, Refusal, StatusCode, Timestamp};
 use banyan_program::clock;
 use parking_lot::Mutex;

@@ -1,8 +1,8 @@
 //! `[[credentials]]`: passwords, tokens and certificates of entities, in the settings and in a separate file.
 
 use super::{Config, ConfigError, KeyEntry};
-use banyan_binding::identity::{Credential, Credentials, Secret};
 use banyan_client::{EDGE_NAME, NODE_NAME};
+use banyan_http::identity::{Credential, Credentials, Secret};
 use banyan_model::Scl;
 use banyan_program::settings_sample;
 use serde::{Deserialize, Serialize};

@@ -1,9 +1,9 @@
 //! `[devices]`: listeners for devices that are managed by TR-069.
 
 use super::{Config, ConfigError, CredentialEntry};
-use banyan_binding::tls::certificate;
 use banyan_management::mapping::{COMMAND, Mapping, POSITION, POSITION_PARTS, Row};
 use banyan_model::{ResourceType, Scl, tables::Category};
+use banyan_net::tls::certificate;
 use banyan_program::{error_chain::with_causes, settings_sample};
 use documented::DocumentedFields;
 use http::{HeaderValue, Uri};

@@ -1,6 +1,8 @@
 //! Faults in the settings of an edge.
 
-use banyan_binding::{identity::CredentialError, mqtt::TopicRulesError, tls::TlsError};
+use banyan_binding::mqtt::TopicRulesError;
+use banyan_http::identity::CredentialError;
+use banyan_net::tls::TlsError;
 use banyan_program::settings::SettingsError;
 use std::{io, path::PathBuf};
 

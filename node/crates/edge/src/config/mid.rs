@@ -1,8 +1,8 @@
 //! `[mid]`: listeners for other SCLs, and the requirements for them.
 
 use super::ConfigError;
-use banyan_binding::tls::{Certificates, ClientFiles, KeyFiles, ReloadingTls};
 use banyan_model::security::M2mNodeId;
+use banyan_net::tls::{Certificates, ClientFiles, KeyFiles, ReloadingTls};
 use documented::DocumentedFields;
 use serde::{Deserialize, Serialize};
 use std::{

@@ -2,11 +2,12 @@
 
 use super::{CredentialWatch, Guard, token_watches::TokenWatches};
 use crate::{Config, ConfigError};
-use banyan_binding::identity::{
-    Claims, CredentialRef, Credentials, Identification, Identity, OpenMode, Peer, ResolveFuture, TokenClaim,
+use banyan_http::identity::{
+    Claims, CredentialRef, Credentials, Identification, Identity, OpenMode, ResolveFuture, TokenClaim,
     no_longer_valid,
 };
 use banyan_model::{Entity, Refusal, Scl, StatusCode};
+use banyan_net::Peer;
 use std::sync::Arc;
 use tokio::sync::watch;
 

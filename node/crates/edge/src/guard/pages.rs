@@ -6,8 +6,8 @@
 
 use super::Guard;
 use crate::Config;
-use banyan_binding::identity::Peer;
 use banyan_model::{Refusal, StatusCode, Uri};
+use banyan_net::Peer;
 use http::{HeaderMap, HeaderName, header};
 use std::net::{IpAddr, SocketAddr};
 

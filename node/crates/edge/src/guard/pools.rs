@@ -4,9 +4,9 @@
 
 use super::Guard;
 use crate::Config;
-use banyan_binding::{FairPermit, FairPool, tenant};
 use banyan_metrics::Counter;
 use banyan_model::{Entity, Path, ResponsePrimitive, StatusCode};
+use banyan_net::{FairPermit, FairPool, tenant};
 
 /// Retry-After for polls and listings, which end soon, in milliseconds.
 const RETRY_SOON_MS: u32 = 1_000;

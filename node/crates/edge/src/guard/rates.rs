@@ -4,8 +4,8 @@
 //! protocol can ask the client to retry, and waits otherwise. Deliveries to subscribers are never counted.
 
 use super::Guard;
-use banyan_binding::RequestRates;
 use banyan_model::{Entity, ResponsePrimitive, Scl};
+use banyan_net::RequestRates;
 use std::{net::SocketAddr, time::Duration};
 use tokio::time::sleep;
 

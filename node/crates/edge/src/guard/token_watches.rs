@@ -5,8 +5,8 @@
 //! expiry.
 
 use crate::cluster::{KEYS_TIMEOUT, Revocable, Tokens};
-use banyan_binding::identity::{Digest, expiry};
 use banyan_client::keys::{Closure, Closures};
+use banyan_http::identity::{Digest, expiry};
 use futures_util::future::{BoxFuture, ready};
 use parking_lot::Mutex;
 use std::{collections::HashMap, pin::pin, sync::Arc, time::Duration};

@@ -18,13 +18,10 @@ use crate::{
     config::millis,
     outbound::{Delivery, Outbound},
 };
-use banyan_binding::{
-    Budget, NewConnection,
-    coap::{Answer, Code, DtlsListener, Limits, Link, Message, Request, Server, Service},
-    http::{Channel, Plain},
-};
+use banyan_binding::coap::{Answer, Code, DtlsListener, Limits, Link, Message, Request, Server, Service};
 use banyan_management::lwm2m::Resources;
 use banyan_model::Path;
+use banyan_net::{Budget, Channel, NewConnection, Plain};
 use banyan_proto::v1::{DeliveryJob, EdgeAbility, delivery_job::What};
 use futures_util::future::{BoxFuture, OptionFuture};
 use keys::Keys;
@@ -239,7 +236,7 @@ impl Inbound for Coap {
 
 fn serve_tcp(port: Port, server: &Arc<Server>, edge: &EdgeContext, tasks: &mut JoinSet<()>) {
     info!(address = %port.address, "{} takes CoAP", port.setting);
-    let acceptor = banyan_binding::Acceptor { handshakes_per_second: 0, ..edge.acceptor() };
+    let acceptor = banyan_net::Acceptor { handshakes_per_second: 0, ..edge.acceptor() };
     let channel = edge.metrics.with_connection_counters(port.setting, Arc::new(Plain) as Arc<dyn Channel>);
     let server = Arc::clone(server);
     let stop = edge.stop.clone();

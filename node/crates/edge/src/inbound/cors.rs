@@ -2,7 +2,7 @@
 //! send them, and hide the answers of a server that does not allow it.
 
 use crate::config::covers_origin;
-use banyan_binding::http::Response;
+use banyan_http::Response;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 
 /// Methods of the resource tree.

@@ -35,11 +35,8 @@ pub(crate) use lwm2m::LwM2m;
 pub(crate) use removals::{REMOVED, Removals};
 
 use crate::{guard::Guard, metrics::Metrics};
-use banyan_binding::{
-    http::{Response, Service},
-    identity::Peer,
-};
 use banyan_client::Client;
+use banyan_http::{Response, Service};
 use banyan_management::{
     cwmp::{Envelope, Event, Inform, Message, Parameter, Session, SessionPlan, Step},
     edit::{Addition, Change},
@@ -49,6 +46,7 @@ use banyan_model::{
     Path, Scl,
     query::{DeviceState, NewObject, ParameterChange},
 };
+use banyan_net::Peer;
 use banyan_program::clock;
 use bytes::Bytes;
 use datagrams::DatagramPort;

@@ -25,9 +25,9 @@ use crate::{
     metrics::CountingService,
     outbound::Outbound,
 };
-use banyan_binding::{
-    http::Plain,
-    identity::{Identity, SclIdentity},
+use banyan_http::identity::{Identity, SclIdentity};
+use banyan_net::{
+    Plain,
     mid::{CONNECTION_LABEL, Psk, PskConfig},
     tls::CertificateChannel,
 };

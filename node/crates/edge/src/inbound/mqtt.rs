@@ -21,12 +21,9 @@ mod writer;
 
 use super::{ClusterContext, EdgeContext, Inbound, Port, StartError};
 use crate::{Config, cluster::Forwarder, config::millis, guard::Guard, metrics::Metrics, outbound::Outbound};
-use banyan_binding::{
-    Acceptor, Budget, Proxied,
-    http::{Channel, Plain},
-    identity::Identity,
-    mqtt::{Limits, TopicRules},
-};
+use banyan_binding::mqtt::{Limits, TopicRules};
+use banyan_http::identity::Identity;
+use banyan_net::{Acceptor, Budget, Channel, Plain, Proxied};
 use clients::Clients;
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{sync::SetOnce, task::JoinSet};

@@ -5,13 +5,11 @@ mod console;
 
 use super::{ClusterContext, EdgeContext, Inbound, Port, StartError};
 use crate::{Config, metrics::Metrics, outbound::Outbound};
-use banyan_binding::{
-    http::{Response, Server, ServerConfig, Service},
-    identity::{OpenMode, Peer},
-};
 use banyan_client::Client;
 use banyan_console::{Console, People, Recorder};
+use banyan_http::{Response, Server, ServerConfig, Service, identity::OpenMode};
 use banyan_metrics::{Program, RenderedPage};
+use banyan_net::Peer;
 use bytes::Bytes;
 use console::{OperatorBinding, OperatorDoor};
 use http::{HeaderMap, HeaderValue, Request, StatusCode, header};

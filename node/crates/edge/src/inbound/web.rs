@@ -8,8 +8,8 @@ pub(crate) use service::{WebService, cluster_unknown};
 
 use super::{ClusterContext, EdgeContext, Inbound, Port, StartError, cors::Cors};
 use crate::{Config, metrics::CountingService, outbound::Outbound};
-use banyan_binding::http::{Channel, Plain};
 use banyan_model::primitive::ReferencePoint;
+use banyan_net::{Channel, Plain};
 use onem2m::Notifier;
 use std::sync::Arc;
 use tokio::task::JoinSet;

@@ -1,8 +1,8 @@
 //! Counts the results of handshakes, and the open connections.
 
 use super::GaugeGuard;
-use banyan_binding::http::{AcceptFuture, Channel, Stream};
 use banyan_metrics::{Gauge, counters};
+use banyan_net::{AcceptFuture, Channel, Stream};
 use std::{
     io,
     net::SocketAddr,

@@ -1,13 +1,11 @@
 //! Answered requests by reference point, method and status, and their duration.
 
 use super::GaugeGuard;
-use banyan_binding::{
-    http::{Response, Service},
-    identity::Peer,
-};
 use banyan_console::Recorder;
+use banyan_http::{Response, Service};
 use banyan_metrics::{Gauge, Histogram};
 use banyan_model::{Path, channel, onem2m::id::resource_id};
+use banyan_net::Peer;
 use banyan_trace::{Kind, Step, Trace};
 use http::{Method, Request, StatusCode};
 use hyper::body::Incoming;

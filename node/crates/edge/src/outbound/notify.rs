@@ -2,11 +2,11 @@
 
 use super::{Sender, format};
 use crate::cluster::text_content;
-use banyan_binding::http as binding;
 use banyan_codec::{
     Format, NotifyContent, Style, encode_attribute, encode_message, encode_representation, error_info,
     notify, response_notify,
 };
+use banyan_http as binding;
 use banyan_model::{Representation, ResourceType, StatusCode, Uri, Value, tables::Category, value::Struct};
 use banyan_proto::{
     convert::{self, ConversionError},

@@ -1,7 +1,7 @@
 //! The POST of a notification, and what its answer means for the job.
 
 use super::Delivery;
-use banyan_binding::http::{Client, SendError};
+use banyan_http::{Client, SendError};
 use banyan_trace::{Kind, Step, Trace};
 use bytes::Bytes;
 use http::{HeaderMap, Request, header};

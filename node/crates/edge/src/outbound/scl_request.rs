@@ -2,8 +2,8 @@
 
 use super::{Sender, format, label};
 use crate::cluster::{channel_requests, route};
-use banyan_binding::http::{self as binding, Hop, SendError};
 use banyan_codec::{Format, Limits};
+use banyan_http::{self as binding, Hop, SendError};
 use banyan_model::{Path, Refusal, RequestPrimitive, ResponsePrimitive, StatusCode, channel};
 use banyan_proto::convert::{self, ConversionError};
 use bytes::Bytes;

@@ -2,13 +2,11 @@
 
 use super::{Delivery, post};
 use crate::config::{Config, millis};
-use banyan_binding::{
-    coap::CoapTransport,
-    http::{Caller, Client, ClientConfig, Relay, UPLINK_TIMEOUT, Uplink},
-    tls,
-};
+use banyan_binding::coap::CoapTransport;
 use banyan_codec::Edition;
+use banyan_http::{Caller, Client, ClientConfig, Relay, UPLINK_TIMEOUT, Uplink};
 use banyan_model::Scl;
+use banyan_net::tls;
 use banyan_proto::{
     convert,
     v1::{DeliveryJob, DeliveryResult, delivery_job::What},

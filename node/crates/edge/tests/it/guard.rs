@@ -1,9 +1,9 @@
 //! The checks that all listeners share: the end of a credential, rate limits, shares of pools, and web pages.
 
 use super::*;
-use banyan_binding::tls::{self, KeyFiles};
 use banyan_edge::config::{FurtherCredentials, ServerTls};
 use banyan_model::Path;
+use banyan_net::tls::{self, KeyFiles};
 use banyan_program::clock;
 use banyan_test_certificates::{Factory, alt_names};
 use std::fs;

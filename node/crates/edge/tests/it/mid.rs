@@ -4,12 +4,12 @@
 
 use super::*;
 use crate::node::FOREVER_MS;
-use banyan_binding::{
+use banyan_model::security::M2mNodeId;
+use banyan_net::{
     mid::{ConnectorConfig, PskConnector},
     session::Key,
     tls::{self, KeyFiles},
 };
-use banyan_model::security::M2mNodeId;
 use banyan_proto::v1::{self, key_ref};
 use banyan_test_certificates::{Factory, alt_names};
 use std::{fs, io, path::PathBuf, sync::Arc, time::Instant};

@@ -7,7 +7,8 @@ use super::{
     hello::{Prelude, records},
     session::{Datagrams, flush},
 };
-use crate::{coap::DatagramPath, mid::PskError};
+use crate::coap::DatagramPath;
+use banyan_net::mid::PskError;
 use bytes::Bytes;
 use openssl::{
     ex_data::Index,

@@ -1,9 +1,7 @@
 //! The checks of the fuzz targets of CoAP.
 
-use banyan_binding::{
-    Budget,
-    coap::{Block, BlockStep, Blocks, Code, Message, mapping, option},
-};
+use banyan_binding::coap::{Block, BlockStep, Blocks, Code, Message, mapping, option};
+use banyan_net::Budget;
 use bytes::{Bytes, BytesMut};
 
 const BODY_BYTES_MAX: usize = 4_096;

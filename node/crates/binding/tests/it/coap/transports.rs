@@ -1,11 +1,9 @@
 //! UDP and DTLS over loopback sockets, with OpenSSL as the client.
 
-use banyan_binding::{
-    Budget,
-    coap::{
-        Answer, DtlsListener, KeyFuture, Limits, Link, Message, PskLookup, PskOwner, Request, Server, Service,
-    },
+use banyan_binding::coap::{
+    Answer, DtlsListener, KeyFuture, Limits, Link, Message, PskLookup, PskOwner, Request, Server, Service,
 };
+use banyan_net::Budget;
 use futures_util::future::{BoxFuture, ready};
 use openssl::ssl::{ErrorCode, Ssl, SslContext, SslMethod, SslOptions, SslStream};
 use std::{

@@ -4,8 +4,8 @@
 //! Memory is bounded however many instances overlap. When too many readings are held, the last ones in the order are dropped,
 //! and the current pass over the instances ends before them. The next pass fetches the instances again and starts there.
 
-use banyan_binding::handler::Selection;
 use banyan_codec::readings::{Reading, stored_for_writer};
+use banyan_http::handler::Selection;
 use banyan_model::{
     Timestamp,
     readings::{MeasuredInstance, ReadingsOrder},

@@ -2,8 +2,8 @@
 //! it wants.
 
 use super::merge::Merge;
-use banyan_binding::handler::{Lines, NextLines, Selection};
 use banyan_codec::readings::{Reading, Summarizer, Summary};
+use banyan_http::handler::{Lines, NextLines, Selection};
 use banyan_model::{
     Timestamp,
     readings::{ReadingsOrder, ReadingsPage, ReadingsPlace, ReadingsQuery},

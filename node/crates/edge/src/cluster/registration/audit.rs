@@ -5,8 +5,8 @@
 //! a time.
 
 use crate::{cluster::KEYS_TIMEOUT, metrics::Metrics};
-use banyan_binding::identity::Peer;
 use banyan_client::Client;
+use banyan_net::Peer;
 use banyan_proto::v1::{self, AuditEvent};
 use std::sync::Arc;
 use tokio::{sync::mpsc, time::Instant};

@@ -1,10 +1,11 @@
 //! The requestingEntity of a request that was translated from CoAP.
 
 use crate::guard::CredentialWatch;
-use banyan_binding::identity::{
-    Claims, CredentialRef, Field, Identification, Identity, Peer, ResolveFuture, TokenClaim,
+use banyan_http::identity::{
+    Claims, CredentialRef, Field, Identification, Identity, ResolveFuture, TokenClaim,
 };
 use banyan_model::{Entity, Refusal, Scl, StatusCode};
+use banyan_net::Peer;
 use http::HeaderName;
 use std::sync::Arc;
 

@@ -1,11 +1,9 @@
 //! The pre-shared keys of DTLS: those of the settings, those of `banyan ctl device add`, and the connection keys of SCLs.
 
 use crate::{Config, ConfigError, guard::Guard, inbound::EdgeContext, metrics::Metrics};
-use banyan_binding::{
-    coap::{KeyFuture, PskLookup, PskOwner},
-    identity::device_key,
-};
+use banyan_binding::coap::{KeyFuture, PskLookup, PskOwner};
 use banyan_client::Client;
+use banyan_http::identity::device_key;
 use banyan_management::cwmp::DeviceId;
 use banyan_model::{Path, security::KeyRef};
 use parking_lot::RwLock;

@@ -15,11 +15,8 @@ use crate::{
     inbound::{ClusterContext, EdgeContext},
 };
 use absences::Absences;
-use banyan_binding::{
-    Handler,
-    coap::{Answer, Block, Code, Link, Message, Request, mapping::entity_tag, option},
-    http::Client,
-};
+use banyan_binding::coap::{Answer, Block, Code, Link, Message, Request, mapping::entity_tag, option};
+use banyan_http::{Client, Handler};
 use banyan_model::{
     Body, Entity, Method, Path, Representation, RequestPrimitive, ResourceType, ResponsePrimitive,
     StatusCode, Value, value::Struct,

@@ -6,14 +6,14 @@ use crate::{
     inbound::{ClusterContext, EdgeContext, devices::Removals, web::WebService},
     metrics::CountingService,
 };
-use banyan_binding::{
-    Handler,
-    coap::{Answer, Code, Link, Message, Request, mapping, option},
-    http::{RequestBody, Response, Unmetered},
-    identity::{Claims, CredentialRef, Identification, Identity, Peer},
-};
+use banyan_binding::coap::{Answer, Code, Link, Message, Request, mapping, option};
 use banyan_client::RequestError;
+use banyan_http::{
+    Handler, RequestBody, Response,
+    identity::{Claims, CredentialRef, Identification, Identity},
+};
 use banyan_model::{Entity, Scl, primitive::ReferencePoint};
+use banyan_net::{Peer, Unmetered};
 use bytes::Bytes;
 use http::{HeaderValue, Method, header};
 use http_body_util::Full;

@@ -1,7 +1,7 @@
 //! Web hooks: programs of the operator that send an SMS to a device, or know where it is (docs/device-management.md).
 
 use crate::config::HookAddresses;
-use banyan_binding::http::{Client, SendError};
+use banyan_http::{Client, SendError};
 use banyan_management::{dm, location::Position};
 use banyan_model::Timestamp;
 use base64::{Engine, prelude::BASE64_STANDARD};

@@ -3,9 +3,10 @@
 //! A message that is too long is read to its end all the same, but not kept: some devices see no answer before they have sent everything.
 
 use super::{Devices, oma_dm, plain, sessions};
-use banyan_binding::{http::Response, identity::Peer};
+use banyan_http::Response;
 use banyan_management::text;
 use banyan_model::Scl;
+use banyan_net::Peer;
 use bytes::{Bytes, BytesMut};
 use http::{HeaderValue, StatusCode, header, request::Parts};
 use http_body_util::BodyExt;

@@ -4,8 +4,9 @@
 //! waits for its turn instead, because a session of many requests would otherwise never finish.
 
 use super::{Devices, plain, sessions};
-use banyan_binding::{http::Response, identity::Peer};
+use banyan_http::Response;
 use banyan_model::{Entity, Path, ResponsePrimitive, Scl};
+use banyan_net::Peer;
 use http::{StatusCode, header, request::Parts};
 
 impl Devices {

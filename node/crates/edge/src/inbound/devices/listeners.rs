@@ -11,11 +11,12 @@ use crate::{
     inbound::{ClusterContext, EdgeContext, Inbound, Port, StartError},
     outbound::Outbound,
 };
-use banyan_binding::{
-    http::{Channel, Client as HttpClient, ClientConfig, Plain},
+use banyan_http::{Client as HttpClient, ClientConfig};
+use banyan_management::mapping::Mapping;
+use banyan_net::{
+    Channel, Plain,
     tls::{KeyFiles, OldSuites},
 };
-use banyan_management::mapping::Mapping;
 use std::{net::SocketAddr, sync::Arc};
 use tokio::task::JoinSet;
 use tracing::info;

@@ -6,17 +6,14 @@ use super::{
     try_later,
 };
 use crate::{Config, config::DeviceLogins, metrics::Metrics};
-use banyan_binding::{
-    http::Response,
-    identity::{Peer, certificate_alias},
-    tls::certificate,
-};
 use banyan_client::RequestError;
+use banyan_http::{Response, identity::certificate_alias};
 use banyan_management::{
     cwmp::{DeviceId, Inform},
     login::{self, Login, Nonce, Nonces},
 };
 use banyan_model::{Path, Scl, security::KeyRef};
+use banyan_net::{Peer, tls::certificate};
 use banyan_program::clock;
 use http::{HeaderValue, StatusCode, header, request::Parts};
 use parking_lot::Mutex;

@@ -18,14 +18,12 @@ use crate::{
     metrics::Metrics,
     outbound::Delivery,
 };
-use banyan_binding::{
-    Budget,
-    coap::{Answer, Code, Link, Message, TransferLimits, option},
-    http::Client as HttpClient,
-};
+use banyan_binding::coap::{Answer, Code, Link, Message, TransferLimits, option};
 use banyan_client::Client;
+use banyan_http::Client as HttpClient;
 use banyan_management::lwm2m::{Registration, Resources};
 use banyan_model::{Entity, Path, Scl, Uri};
+use banyan_net::Budget;
 use lru::LruCache;
 use parking_lot::Mutex;
 use registrations::short_name;

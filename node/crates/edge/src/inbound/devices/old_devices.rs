@@ -1,9 +1,6 @@
 //! Says why devices cannot connect by TLS. The log is the only place where their operator can learn it.
 
-use banyan_binding::{
-    http::{AcceptFuture, Channel},
-    tls::has_nothing_in_common,
-};
+use banyan_net::{AcceptFuture, Channel, tls::has_nothing_in_common};
 use parking_lot::Mutex;
 use std::{
     collections::HashMap,
@@ -74,7 +71,7 @@ impl Channel for DeviceTls {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use banyan_binding::http::Plain;
+    use banyan_net::Plain;
 
     #[test]
     fn an_address_is_named_once() {

@@ -15,12 +15,13 @@ use super::{
     writer::Statement,
 };
 use crate::config;
-use banyan_binding::{http::Response, identity::Peer};
+use banyan_http::Response;
 use banyan_management::{
     cwmp::SessionPlan,
     dm::{self, NextStep, Request, Scheme, Session, UnsentReason, Work},
 };
 use banyan_model::{Path, Scl, query::DeviceState};
+use banyan_net::Peer;
 use http::{HeaderMap, HeaderValue, StatusCode, Uri, header, request::Parts};
 use lru::LruCache;
 use parking_lot::Mutex;

@@ -5,11 +5,11 @@
 
 use super::{Removals, revocable_cache::RevocableCache};
 use crate::cluster::Revocable;
-use banyan_binding::identity::device_password;
 use banyan_client::{
     Client, RequestError,
     keys::{Closures, ResolvedKey},
 };
+use banyan_http::identity::device_password;
 use banyan_model::{
     Timestamp,
     security::{KeyRef, M2mNodeId},

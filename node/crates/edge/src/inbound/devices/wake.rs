@@ -7,7 +7,7 @@ use crate::{
     metrics::Metrics,
     outbound::{Delivery, Outbound},
 };
-use banyan_binding::http::{Client, SendError};
+use banyan_http::{Client, SendError};
 use banyan_management::challenge::Challenges;
 use banyan_model::Path;
 use banyan_program::error_chain::with_causes;

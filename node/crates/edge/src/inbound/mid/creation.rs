@@ -3,12 +3,12 @@
 
 use super::Sessions;
 use crate::cluster::KEYS_TIMEOUT;
-use banyan_binding::{
-    identity::Peer,
-    session::{Connection, Session},
-};
 use banyan_client::{Client, RequestError};
 use banyan_model::{Refusal, ResponsePrimitive, StatusCode, Value, security::KeyRef, value::Struct};
+use banyan_net::{
+    Peer,
+    session::{Connection, Session},
+};
 use bytes::Bytes;
 use tokio::time::Instant;
 use tracing::{info, warn};

@@ -7,13 +7,11 @@ use crate::{
     inbound::web::WebService,
     metrics::{CountingService, Metrics},
 };
-use banyan_binding::{
-    http::{Response, Service, http_status},
-    identity::Peer,
-};
 use banyan_client::Client;
 use banyan_codec::{Format, encode_message, error_info};
+use banyan_http::{Response, Service, http_status};
 use banyan_model::{Entity, Method, Path, Refusal, ResponsePrimitive, StatusCode, Uri, value::Struct};
+use banyan_net::Peer;
 use http::{HeaderMap, HeaderValue, Request, header};
 use hyper::body::Incoming;
 use std::{collections::HashMap, net::IpAddr, sync::Arc, time::Duration};

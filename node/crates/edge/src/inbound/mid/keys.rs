@@ -10,13 +10,13 @@
 
 use super::sessions::{Owner, Sessions};
 use crate::cluster::{KEYS_TIMEOUT, now};
-use banyan_binding::{
-    mid::KeyLookup,
-    session::{Key, KeyOwner},
-};
 use banyan_client::{
     Client, RequestError,
     keys::{Closure, ResolvedKey},
+};
+use banyan_net::{
+    mid::KeyLookup,
+    session::{Key, KeyOwner},
 };
 use parking_lot::Mutex;
 use std::{

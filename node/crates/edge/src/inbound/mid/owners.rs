@@ -2,13 +2,13 @@
 
 use super::sessions::{Owner, Sessions};
 use crate::cluster::now;
-use banyan_binding::{
-    session::KeyOwner,
-    tls::{CertificateDer, Owners, certificate},
-};
 use banyan_model::{
     Timestamp,
     security::{KeyRef, M2mNodeId},
+};
+use banyan_net::{
+    session::KeyOwner,
+    tls::{CertificateDer, Owners, certificate},
 };
 use data_encoding::HEXLOWER;
 use std::{collections::HashMap, sync::Arc};

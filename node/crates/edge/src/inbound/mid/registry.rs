@@ -1,8 +1,9 @@
 //! Identifies the SCL that sends a request over mId.
 
 use crate::cluster::Registrations;
-use banyan_binding::identity::{Peer, SclRegistry};
+use banyan_http::identity::SclRegistry;
 use banyan_model::{Refusal, StatusCode};
+use banyan_net::Peer;
 use std::{collections::HashMap, net::IpAddr, sync::Arc};
 
 /// Identifies SCLs by the session of their channel.

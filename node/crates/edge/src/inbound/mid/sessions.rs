@@ -7,12 +7,12 @@
 //! Invariant: a key that was closed during its look-up makes no session: `open` refuses look-ups from an earlier epoch.
 
 use crate::cluster::now;
-use banyan_binding::session::{KeyOwner, Session};
 use banyan_client::keys::Closure;
 use banyan_model::{
     Timestamp,
     security::{KeyRef, M2mNodeId},
 };
+use banyan_net::session::{KeyOwner, Session};
 use parking_lot::Mutex;
 use std::{
     collections::{BTreeSet, HashMap, HashSet},
@@ -238,7 +238,7 @@ fn remove_id<K: Hash + Eq>(map: &mut HashMap<K, BTreeSet<u64>>, key: &K, id: u64
 #[cfg(test)]
 mod tests {
     use super::*;
-    use banyan_binding::session::Key;
+    use banyan_net::session::Key;
 
     fn owner(node: u8, index: u32) -> Owner {
         let node = M2mNodeId([node; 16]);

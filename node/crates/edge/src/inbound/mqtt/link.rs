@@ -1,9 +1,9 @@
 //! A connection with its socket. Octets go both ways at once: a client that sends a lot before it reads would wait forever for
 //! an edge that does the same.
 
-use banyan_binding::{
-    http::Stream,
-    mqtt::Connection,
+use banyan_binding::mqtt::Connection;
+use banyan_net::{
+    Stream,
     websocket::{self, HandshakeError},
 };
 use bytes::Buf;

@@ -2,11 +2,8 @@
 
 use super::{Cluster, Service, link::Link};
 use crate::guard::CredentialWatch;
-use banyan_binding::{
-    HalfOpen,
-    identity::Peer,
-    mqtt::{self, Client, Event, Login, LoginRefusal},
-};
+use banyan_binding::mqtt::{self, Client, Event, Login, LoginRefusal};
+use banyan_net::{HalfOpen, Peer};
 use http::HeaderMap;
 use std::{
     sync::Arc,

@@ -15,16 +15,12 @@ use super::{
     turns::Turns,
     writer::{CREDENTIAL_ENDED, Outcome, Sender},
 };
-use banyan_binding::{
-    NewConnection, Share,
-    http::Channel,
-    identity::Peer,
-    mqtt::{
-        Acceptance, Closing, Connection, Delivery, End, Event, Message, MessageRefusal, Place, QoS, Receipt,
-        RefusalCause, Will,
-    },
+use banyan_binding::mqtt::{
+    Acceptance, Closing, Connection, Delivery, End, Event, Message, MessageRefusal, Place, QoS, Receipt,
+    RefusalCause, Will,
 };
 use banyan_model::Path;
+use banyan_net::{Channel, NewConnection, Peer, Share};
 use bytes::Bytes;
 use futures_util::{
     FutureExt, StreamExt,

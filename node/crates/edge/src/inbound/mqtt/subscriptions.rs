@@ -11,15 +11,13 @@ use super::{
     source::{Beginning, Source, WhenFull},
     writer::Sender,
 };
-use banyan_binding::{
-    FairPermit,
-    mqtt::{
-        MessageRefusal, QoS, RefusalCause, RetainedWanted, Subscription, SubscriptionAnswer, TopicFilter,
-        TopicRules,
-    },
+use banyan_binding::mqtt::{
+    MessageRefusal, QoS, RefusalCause, RetainedWanted, Subscription, SubscriptionAnswer, TopicFilter,
+    TopicRules,
 };
 use banyan_client::{Client, observe::Arrival};
 use banyan_model::{Entity, Path};
+use banyan_net::FairPermit;
 use bytes::Bytes;
 use futures_util::{
     StreamExt,

@@ -8,15 +8,13 @@ use crate::{
     guard::CredentialWatch,
     inbound::{ClusterContext, EdgeContext},
 };
-use banyan_binding::{
-    Handler,
-    identity::Peer,
-    mqtt::{Client, Message, MessageRefusal, RefusalCause, value},
-};
+use banyan_binding::mqtt::{Client, Message, MessageRefusal, RefusalCause, value};
+use banyan_http::Handler;
 use banyan_model::{
     Body, Method, Path, Refusal, Representation, RequestPrimitive, ResourceType, ResponsePrimitive, Scl,
     StatusCode, Value, primitive::ReferencePoint,
 };
+use banyan_net::Peer;
 use std::time::Duration;
 use tokio::time::sleep;
 

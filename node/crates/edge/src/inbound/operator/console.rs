@@ -1,11 +1,9 @@
 //! The console's own way to the tree, which accepts the entity in `From` without proof.
 
 use crate::inbound::{EdgeBinding, web::cluster_unknown};
-use banyan_binding::{
-    http::{Binding, Response, Service},
-    identity::Peer,
-};
 use banyan_console::SclAccess;
+use banyan_http::{Binding, Response, Service};
+use banyan_net::Peer;
 use http::Request;
 use hyper::body::Incoming;
 use std::sync::OnceLock;

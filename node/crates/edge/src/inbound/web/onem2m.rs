@@ -27,12 +27,10 @@ use crate::{
 };
 use address::Address;
 use answer::{Answer, Code};
-use banyan_binding::{
-    http::{Client, RequestBody, Response},
-    identity::Peer,
-};
 use banyan_codec::onem2m::Dialect;
+use banyan_http::{Client, RequestBody, Response};
 use banyan_model::{Scl, onem2m::id::CseNames};
+use banyan_net::Peer;
 use banyan_proto::release::Feature;
 use bytes::Bytes;
 use head::Head;

@@ -5,11 +5,9 @@ use crate::{
     guard::host_header,
     inbound::{ClusterContext, EdgeBinding, EdgeContext, cors::Cors},
 };
-use banyan_binding::{
-    http::{Binding, RequestBody, Response, Service, refusal},
-    identity::{Identity, Peer},
-};
+use banyan_http::{Binding, RequestBody, Response, Service, identity::Identity, refusal};
 use banyan_model::{ResponsePrimitive, Scl, StatusCode};
+use banyan_net::Peer;
 use http::{HeaderName, HeaderValue, Request, uri::Authority};
 use hyper::body::Incoming;
 use std::{

@@ -1,7 +1,7 @@
 //! Responses outside of the resource tree, which begins at the path of sclBase: a page for a person who opens the edge's
 //! address in a browser, and the API description from which programs generate clients.
 
-use banyan_binding::http::Response;
+use banyan_http::Response;
 use banyan_model::Scl;
 use bytes::Bytes;
 use http::{HeaderValue, Method, Request, header};

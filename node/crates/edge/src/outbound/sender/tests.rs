@@ -1,15 +1,13 @@
 //! Requests sent for a job, and the results reported for their answers.
 
 use super::*;
-use banyan_binding::{
-    http::{Response, Server, Service},
-    identity::Peer,
-};
 use banyan_codec::{Expect, Format, Limits, decode, encode_representation};
+use banyan_http::{Response, Server, Service};
 use banyan_model::{
     Body, Content, Entity, Method, Path, Representation, RequestPrimitive, ResourceType, ResponsePrimitive,
     StatusCode, Value, value::ContentForm,
 };
+use banyan_net::Peer;
 use banyan_proto::v1;
 use bytes::Bytes;
 use http::{HeaderMap, Request, header};

@@ -2,10 +2,8 @@
 //!
 //! It is stored, so its parts keep their names.
 
-use banyan_binding::{
-    coap::{Code, Link, Message, mapping::entity_tag, option},
-    identity::CredentialRef,
-};
+use banyan_binding::coap::{Code, Link, Message, mapping::entity_tag, option};
+use banyan_http::identity::CredentialRef;
 use banyan_model::{Entity, Uri, contact::OBSERVER_SCHEME};
 use bytes::Bytes;
 use data_encoding::HEXLOWER;

@@ -11,10 +11,8 @@ use super::{
     state_of, unauthorized,
 };
 use crate::outbound::Delivery;
-use banyan_binding::{
-    coap::{Block, Code, Link, LinkError},
-    identity::CredentialRef,
-};
+use banyan_binding::coap::{Block, Code, Link, LinkError};
+use banyan_http::identity::CredentialRef;
 use banyan_model::{Entity, Representation, StatusCode, Value};
 use banyan_proto::{
     convert,

@@ -4,10 +4,7 @@
 
 use super::session::{Reply, Session, SessionError, invalid};
 use crate::inbound::devices::{commands, now};
-use banyan_binding::{
-    Share,
-    coap::{Code, Message, TEXT, option},
-};
+use banyan_binding::coap::{Code, Message, TEXT, option};
 use banyan_management::{
     cwmp::{Command, CommandEnd, CommandKind, Fault},
     edit::Outcome,
@@ -17,6 +14,7 @@ use banyan_management::{
         objects,
     },
 };
+use banyan_net::Share;
 use banyan_program::error_chain::with_causes;
 use bytes::Bytes;
 use std::time::Duration;

@@ -2,8 +2,8 @@
 
 use super::head::{RELEASE, REQUEST_ID};
 use crate::metrics::OneM2mOutcome;
-use banyan_binding::{handler::SentCallback, http::Response};
 use banyan_codec::onem2m::verbatim;
+use banyan_http::{Response, handler::SentCallback};
 use banyan_model::{
     Path, Refusal, ResponsePrimitive, StatusCode,
     onem2m::{id::resource_id, types::TYPES},

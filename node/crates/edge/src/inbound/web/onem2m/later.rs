@@ -11,7 +11,7 @@ use super::{
     parameters::{Operation, Parameters, ResponseType},
 };
 use crate::outbound::Delivery;
-use banyan_binding::{Handler, identity::CredentialWatch};
+use banyan_http::{Handler, identity::CredentialWatch};
 use banyan_model::{
     Body, Entity, Method, RequestPrimitive, StatusCode,
     onem2m::{event, types::number},

@@ -6,7 +6,7 @@ use super::{
     address::Address,
     answer::{Answer, Code},
 };
-use banyan_binding::Handler;
+use banyan_http::Handler;
 use banyan_model::{
     Body, Entity, Method, Path, Refusal, Representation, RequestPrimitive, ResponsePrimitive, StatusCode,
     onem2m::{address::UNKNOWN_NAME, claim},

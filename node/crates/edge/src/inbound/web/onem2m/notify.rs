@@ -8,8 +8,8 @@ use super::{
     parameters::Operation,
 };
 use crate::outbound::{Delivery, Outbound, post};
-use banyan_binding::Handler;
 use banyan_codec::{Format, NotifyContent, notify_body, onem2m::verbatim};
+use banyan_http::Handler;
 use banyan_model::{
     Body, Entity, Method, Path, Representation, RequestPrimitive, ResourceType, StatusCode, channel,
     onem2m::{

@@ -8,11 +8,12 @@ use super::{
     parameters::Parameters,
 };
 use crate::inbound::EdgeBinding;
-use banyan_binding::identity::{Claims, CredentialWatch, Field, Peer};
+use banyan_http::identity::{Claims, CredentialWatch, Field};
 use banyan_model::{
     Entity, Path, StatusCode,
     onem2m::{id, types::number},
 };
+use banyan_net::Peer;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use http::request::Parts;
 use std::net::IpAddr;

@@ -7,8 +7,8 @@ use super::{
     answer::{Answer, Code},
     parameters::Operation,
 };
-use banyan_binding::{handler::Exchange, identity::no_longer_valid};
 use banyan_codec::onem2m::verbatim;
+use banyan_http::{handler::Exchange, identity::no_longer_valid};
 use banyan_model::{
     Body, Method, RequestPrimitive, ResourceType, ResponsePrimitive, StatusCode, Value, channel,
     onem2m::extra,

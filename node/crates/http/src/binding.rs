@@ -1,0 +1,442 @@
+//! Maps one HTTP request to a primitive, and its answer to an HTTP response.
+
+mod expiry;
+mod head;
+mod portless;
+mod with_body;
+mod without_body;
+
+use crate::{
+    Handler, Response, Service,
+    channel_message::channel_response,
+    events::{self, Requester},
+    gzip,
+    handler::{Exchange, LineStream, Pages},
+    hold::HeldConnections,
+    identity::Identity,
+    intake::{self, BufferedBody, RequestBody},
+    readings,
+    relay::{Hop, Relay, RelayRequest, response_for_requester},
+    request::{claims::Claims, via},
+    response::{self, ResponseContext},
+    tap::RequestTap,
+};
+use banyan_codec::{Edition, Limits, readings::Writer};
+use banyan_model::{
+    Entity, Method, Path, Refusal, RequestPrimitive, ResponsePrimitive, Scl, StatusCode, channel,
+    primitive::ReferencePoint,
+};
+use banyan_net::{Budget, Peer, PerSecond, RefusalCounters, RequestRates};
+use head::method_of;
+use http::{Request, request::Parts};
+use hyper::body::Incoming;
+use portless::UnclaimedHosts;
+use std::{sync::Arc, time::Duration};
+use with_body::{ParsedRequest, ReadingsPart};
+
+/// Configuration of the mapping.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Config {
+    /// Names of this SCL: the path of sclBase, and the authorities that stand for it (if empty: all).
+    pub scl: Scl,
+    /// Scheme and authority at which clients reach this SCL, as the operator configured them. Default: none.
+    pub public_uri: Option<String>,
+    /// Edition of the standard in which documents are written. Default V2.1.1.
+    pub edition: Edition,
+    /// Reads a form, the media type of `curl -d`, as what its client typed: a document or a text. Default false: a form is the
+    /// content of a contentInstance, with its media type.
+    pub plain_forms: bool,
+    /// Limits for one body; a body above `bytes_max` is answered with 413.
+    pub limits: Limits,
+    /// Time limit from the header to the end of the body. Default 30 s.
+    pub body_timeout: Duration,
+    /// Minimum rate of a body in octets per second, checked after the first 5 s; a slower one is answered with 408.
+    /// Default 100; 0 disables it. A body that could end in time at this rate always has the whole `body_timeout`.
+    pub body_rate_min: u64,
+    /// Limit of all request bodies in memory, in octets; beyond it requests are answered with 503. Default 256 MiB.
+    pub bodies_bytes_max: usize,
+    /// Limits of requests per second; beyond them requests are answered with 429.
+    pub rates: PerSecond,
+    /// Time without an event after which a live stream has a comment, which keeps proxies from closing it. Default 15 s.
+    pub comment_interval: Duration,
+}
+
+impl Config {
+    /// Returns the defaults for an SCL.
+    pub fn new(scl: Scl) -> Config {
+        Config {
+            scl,
+            public_uri: None,
+            edition: Edition::default(),
+            plain_forms: false,
+            limits: Limits::default(),
+            body_timeout: Duration::from_secs(30),
+            body_rate_min: 100,
+            bodies_bytes_max: 256 << 20,
+            rates: PerSecond::default(),
+            comment_interval: Duration::from_secs(15),
+        }
+    }
+}
+
+/// Mapping of HTTP requests to primitives, in front of a handler.
+#[derive(Debug)]
+pub struct Binding<H, I> {
+    handler: H,
+    identity: Arc<I>,
+    config: Config,
+    budget: Budget,
+    rates: RequestRates,
+    refused: Arc<RefusalCounters>,
+    held_connections: HeldConnections,
+    relay: Option<Relay>,
+    reference_point: Option<ReferencePoint>,
+    unclaimed_hosts: UnclaimedHosts,
+}
+
+/// An answer.
+#[allow(clippy::large_enum_variant, reason = "nearly all are ours")]
+enum Answer {
+    Ours(Exchange),
+    /// A response that is written already: readings, a live stream, or that of the SCL or application to which the request was passed on.
+    Whole(Response),
+}
+
+impl<H: Handler, I: Identity> Binding<H, I> {
+    /// Creates a mapping in front of `handler`.
+    pub fn new(config: Config, identity: I, handler: H) -> Binding<H, I> {
+        let budget = Budget::new(config.bodies_bytes_max);
+        let rates = RequestRates::new(config.rates);
+        Binding {
+            handler,
+            identity: Arc::new(identity),
+            config,
+            budget,
+            rates,
+            refused: Arc::default(),
+            held_connections: HeldConnections::default(),
+            relay: None,
+            reference_point: None,
+            unclaimed_hosts: UnclaimedHosts::default(),
+        }
+    }
+
+    /// Passes requests for other SCLs and applications on through `relay`; without it they are answered with NOT_FOUND.
+    #[must_use]
+    pub fn with_relay(self, relay: impl Into<Relay>) -> Binding<H, I> {
+        Binding { relay: Some(relay.into()), ..self }
+    }
+
+    /// Sets the reference point of all requests. By default the identity determines it.
+    #[must_use]
+    pub fn over(self, point: ReferencePoint) -> Binding<H, I> {
+        Binding { reference_point: Some(point), ..self }
+    }
+
+    /// Counts the requests that its limits refuse in `refused`.
+    #[must_use]
+    pub fn counting(self, refused: Arc<RefusalCounters>) -> Binding<H, I> {
+        Binding { refused, ..self }
+    }
+
+    /// Counts requests in `rates`, which other listeners share, instead of the limits in [`Config::rates`].
+    #[must_use]
+    pub fn with_rates(self, rates: RequestRates) -> Binding<H, I> {
+        Binding { rates, ..self }
+    }
+
+    /// Returns the handler.
+    pub fn handler(&self) -> &H {
+        &self.handler
+    }
+
+    /// Returns the names of the SCL.
+    pub fn scl(&self) -> &Scl {
+        &self.config.scl
+    }
+
+    /// Shares the limit for bodies in memory with another mapping.
+    #[must_use]
+    pub fn sharing<G, J>(self, with: &Binding<G, J>) -> Binding<H, I> {
+        Binding { budget: with.budget.clone(), ..self }
+    }
+
+    /// Returns the limit for bodies in memory, for protocols other than HTTP.
+    pub fn budget(&self) -> &Budget {
+        &self.budget
+    }
+
+    async fn answer(
+        &self,
+        head: &Parts,
+        body: RequestBody,
+        peer: &Peer,
+        context: &mut ResponseContext,
+    ) -> Answer {
+        let claims = Claims::from(&head.headers);
+        // The rare cases are boxed, because this future is copied several times for each request.
+        match self.read(head, &claims, body, peer, context).await {
+            Err(refused) => Answer::Ours((*refused).into()),
+            Ok(ParsedRequest::Elsewhere { uri, entity, via, body }) => {
+                Box::pin(async {
+                    match self.handler.route_with_alternatives(uri).await {
+                        Ok(hop) => self.pass_on(&hop, head, body.as_ref(), &entity, &via).await,
+                        Err(refusal) => Answer::Ours(ResponsePrimitive::from(refusal).into()),
+                    }
+                })
+                .await
+            }
+            Ok(ParsedRequest::Held { request, delay, body: _share }) => {
+                let watch = self.watch_credential(peer, &claims, &request.requesting_entity);
+                let held = self.held_connections.answer(&self.handler, request, delay, peer);
+                Answer::Ours(Box::pin(self.while_valid(watch, context, held)).await)
+            }
+            Ok(ParsedRequest::Ours { request, body, readings }) => {
+                let answer = match readings {
+                    Some(readings) => {
+                        Box::pin(self.answer_readings(request, readings, head, peer, context)).await
+                    }
+                    None if channel::polled_at(&request.target).is_some() => {
+                        let watch = self.watch_credential(peer, &claims, &request.requesting_entity);
+                        let poll = self.handler.exchange(request, peer);
+                        Answer::Ours(Box::pin(self.while_valid(watch, context, poll)).await)
+                    }
+                    None => Answer::Ours(self.handler.exchange(request, peer).await),
+                };
+                match answer {
+                    Answer::Ours(Exchange {
+                        response: ResponsePrimitive { retarget: Some(uri), .. },
+                        ..
+                    }) => Box::pin(self.retarget(uri, head, body.as_ref(), peer)).await,
+                    Answer::Ours(Exchange { response, handed, rest: Some(pages) }) => {
+                        Answer::Ours(match Box::pin(self.watch_request(head, peer)).await {
+                            Ok(watch) => {
+                                let rest = Some(Pages::new(expiry::until_ended(pages, watch)));
+                                Exchange { response, handed, rest }
+                            }
+                            Err(refusal) => ResponsePrimitive::from(refusal).into(),
+                        })
+                    }
+                    answer => answer,
+                }
+            }
+        }
+    }
+
+    async fn answer_readings(
+        &self,
+        request: RequestPrimitive,
+        readings: ReadingsPart,
+        head: &Parts,
+        peer: &Peer,
+        context: &mut ResponseContext,
+    ) -> Answer {
+        match readings {
+            ReadingsPart::Selected { selection, format } => {
+                let container = request.target.parent().unwrap_or_default();
+                let writer = Writer::new(format, selection.every.is_some());
+                match self.handler.readings(request, selection).await {
+                    Ok(mut lines) => {
+                        if let Some(rest) = lines.rest.take() {
+                            match self.watch_request(head, peer).await {
+                                Ok(watch) => {
+                                    lines.rest = Some(LineStream::new(expiry::until_ended(rest, watch)))
+                                }
+                                Err(refusal) => return Answer::Ours(ResponsePrimitive::from(refusal).into()),
+                            }
+                        }
+                        Answer::Whole(readings::response(lines, writer, &container, head, context))
+                    }
+                    Err(answer) => Answer::Ours(answer.into()),
+                }
+            }
+            ReadingsPart::Live(selection) => {
+                let claims = Claims::from(&head.headers);
+                let requester = Requester {
+                    watch: self.watch_credential(peer, &claims, &request.requesting_entity),
+                    identity: Arc::clone(&self.identity),
+                    peer: peer.clone(),
+                    headers: head.headers.clone(),
+                    entity: request.requesting_entity.clone(),
+                };
+                let interval = self.config.comment_interval;
+                match self.handler.watch(request, selection).await {
+                    Ok(events) => Answer::Whole(events::response(events, requester, interval, context)),
+                    Err(answer) => Answer::Ours(answer.into()),
+                }
+            }
+            ReadingsPart::New(batch) => {
+                context.prefer_json();
+                let Exchange { response, .. } = self.handler.exchange(request, peer).await;
+                Answer::Ours(match batch {
+                    Some(batch) => readings::receipt(response, &batch).into(),
+                    None => response.into(),
+                })
+            }
+        }
+    }
+
+    /// Passes a request on to the address that the tree has named.
+    async fn retarget(&self, uri: String, head: &Parts, body: Option<&BufferedBody>, peer: &Peer) -> Answer {
+        let next = async {
+            let hop = if uri.starts_with('/') {
+                self.handler.route_with_alternatives(uri).await?
+            } else {
+                (Hop { uri, host: None, channel: None }, Vec::new())
+            };
+            // Determined again instead of kept, because hardly any request is passed on.
+            let claims = Claims::from(&head.headers);
+            let entity = self.requesting_entity(peer, &claims).await?;
+            Ok::<_, Refusal>((hop, entity, via::without_loop(&self.config.scl, &claims)?))
+        };
+        match next.await {
+            Ok((hop, entity, via)) => self.pass_on(&hop, head, body, &entity, &via).await,
+            Err(refusal) => Answer::Ours(ResponsePrimitive::from(refusal).into()),
+        }
+    }
+
+    async fn pass_on(
+        &self,
+        (hop, alternatives): &(Hop, Vec<String>),
+        head: &Parts,
+        body: Option<&BufferedBody>,
+        entity: &Entity,
+        via: &[String],
+    ) -> Answer {
+        let Some(relay) = &self.relay else {
+            return Answer::Ours(ResponsePrimitive::from(Refusal::not_found()).into());
+        };
+        let bytes = body.map(|body| body.bytes.clone()).unwrap_or_default();
+        if let Some(channel) = &hop.channel {
+            let request = RelayRequest { head, bytes, entity: &entity.0, via };
+            return match self.send_through_channel(relay, hop, channel, request).await {
+                Ok(response) => Answer::Whole(response),
+                Err(refusal) => Answer::Ours(ResponsePrimitive::from(refusal).into()),
+            };
+        }
+        match relay.pass_on(hop, alternatives, RelayRequest { head, bytes, entity: &entity.0, via }).await {
+            Ok(response) => Answer::Whole(response),
+            Err(refusal) => Answer::Ours(ResponsePrimitive::from(refusal).into()),
+        }
+    }
+
+    /// Sends a request through a communicationChannel and returns the response.
+    async fn send_through_channel(
+        &self,
+        relay: &Relay,
+        hop: &Hop,
+        channel: &Path,
+        request: RelayRequest<'_>,
+    ) -> Result<Response, Refusal> {
+        let method = match method_of(&request.head.method) {
+            Ok(Method::Create) => {
+                // A POST's primitive depends on its body and the end of its target.
+                let target = hop.uri.rsplit('/').next().and_then(Path::parse).unwrap_or_default();
+                let headers = &request.head.headers;
+                let body =
+                    intake::decode(&request.head.method, &target, headers, &request.bytes, self.rules());
+                intake::post(&body)
+            }
+            Ok(method) => method,
+            Err(refused) => return Err(Refusal::new(refused.status, refused.info)),
+        };
+        let answer_at = self.config.scl.address(&channel.child(channel::ANSWER));
+        let id = self.handler.correlation_id();
+        let message = relay.channel_request(hop, method, request, &answer_at, &id)?;
+        let answer = self.handler.through(channel.clone(), message, id).await?;
+        Ok(response_for_requester(channel_response(&answer)))
+    }
+
+    /// Turns the HTTP request into a primitive, or into the refusal of a malformed one, in three steps. The body is
+    /// read only after the second, so that a request refused before takes no memory for it. The body's share of the
+    /// budget is held as long as the primitive may be in memory.
+    async fn read(
+        &self,
+        head: &Parts,
+        claims: &Claims<'_>,
+        body: RequestBody,
+        peer: &Peer,
+        context: &mut ResponseContext,
+    ) -> Result<ParsedRequest, Box<ResponsePrimitive>> {
+        let request = self.read_head(head, claims, peer, context).await?;
+        let has_body = matches!(request.method, Method::Create | Method::Update);
+        let request = self.without_body(head, claims, request, context)?;
+        let body = if has_body { Some(self.read_body(head, body).await?) } else { None };
+        let typed = body.as_ref().filter(|_| self.config.plain_forms);
+        if let Some(typed) = typed.and_then(|body| intake::typed_format(&head.headers, &body.bytes)) {
+            // Like the answer to a document that came with its media type.
+            context.format = context.accept.choose(typed).unwrap_or(context.format);
+        }
+        self.with_body(head, claims, request, body, context.format)
+    }
+
+    fn rules(&self) -> intake::Rules<'_> {
+        intake::Rules { limits: &self.config.limits, plain_forms: self.config.plain_forms }
+    }
+
+    /// Reads the body of a request within the limits, also for another protocol at the same port.
+    ///
+    /// # Errors
+    /// It is too large or too slow, or there is no room for it now.
+    pub async fn read_body(
+        &self,
+        head: &Parts,
+        body: RequestBody,
+    ) -> Result<BufferedBody, Box<ResponsePrimitive>> {
+        let bounds = intake::Bounds {
+            bytes_max: self.config.limits.bytes_max,
+            timeout: self.config.body_timeout,
+            rate_min: self.config.body_rate_min,
+        };
+        let body = intake::read(body, bounds, &self.budget).await.inspect_err(|why| {
+            if why.status == StatusCode::ServiceUnavailable {
+                self.refused.bodies.inc();
+            }
+        })?;
+        if let Some(tap) = head.extensions.get::<RequestTap>() {
+            tap.body(&body.bytes);
+        }
+        Ok(body)
+    }
+}
+
+impl<H: Handler, I: Identity> Service for Binding<H, I> {
+    fn call(&self, request: Request<Incoming>, peer: &Peer) -> impl Future<Output = Response> + Send {
+        self.respond(request.map(RequestBody::Left), peer)
+    }
+}
+
+impl<H: Handler, I: Identity> Binding<H, I> {
+    /// Answers a request, also one that was translated from another protocol.
+    pub async fn respond(&self, request: Request<RequestBody>, peer: &Peer) -> Response {
+        let (head, body) = request.into_parts();
+        let mut context = ResponseContext {
+            edition: self.config.edition,
+            is_secure: peer.secure,
+            challenge: self.identity.challenge(),
+            ..ResponseContext::new(&head.method, &head.headers)
+        };
+        let Exchange { response: mut answer, handed: on_sent, rest } =
+            match self.answer(&head, body, peer, &mut context).await {
+                Answer::Ours(exchange) => exchange,
+                Answer::Whole(response) => return response,
+            };
+        if answer.next.is_some() && rest.is_none() {
+            // A list that ends early must not look complete.
+            answer = Refusal::new(StatusCode::InternalServerError, "a listing has no end").into();
+        }
+        let mut response = response::write(answer, rest, &context);
+        match on_sent {
+            Some(on_sent) if response.status() == http::StatusCode::OK => {
+                response.body_mut().confirm(on_sent)
+            }
+            None if context.is_retrieve && !context.is_content => gzip::apply(&head.headers, &mut response),
+            _ => {}
+        }
+        response
+    }
+}
+
+fn refused(refusal: Refusal) -> Box<ResponsePrimitive> {
+    Box::new(refusal.into())
+}

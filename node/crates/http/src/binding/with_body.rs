@@ -1,0 +1,222 @@
+//! Third step of reading a request: the primitive with its body, or the request to pass on.
+
+use super::{
+    Binding, refused,
+    without_body::{RemoteRequest, RequestWithoutBody, group_request},
+};
+use crate::{
+    Handler,
+    handler::{LiveSelection, Selection},
+    identity::Identity,
+    intake::{self, BufferedBody, Rules},
+    request::{claims::Claims, conditions, criteria, readings, target},
+};
+use banyan_codec::{
+    Format,
+    readings::{self as codec_readings, NewBatch},
+};
+use banyan_model::{
+    Body, Entity, Method, Path, Refusal, RequestPrimitive, ResponsePrimitive, StatusCode,
+    primitive::NotifyMedia,
+    readings::{READINGS, ReadingsRequest},
+    saf::{self, Trpdt},
+    validate,
+};
+use bytes::Bytes;
+use http::{HeaderMap, header, request::Parts};
+
+/// A request after it was read. `body` holds the body's share of the budget as long as the body may be in memory.
+#[allow(clippy::large_enum_variant, reason = "nearly all are ours")]
+pub(super) enum ParsedRequest {
+    /// A request for this SCL, or one for another SCL that is stored here.
+    Ours { request: RequestPrimitive, body: Option<BufferedBody>, readings: Option<ReadingsPart> },
+    /// A request for another SCL that is passed on.
+    Elsewhere { uri: String, entity: Entity, via: Vec<String>, body: Option<BufferedBody> },
+    /// A request for another SCL whose connection is held until the answer is there.
+    Held { request: RequestPrimitive, delay: Trpdt, body: Option<BufferedBody> },
+}
+
+/// Part of a request that concerns readings.
+pub(super) enum ReadingsPart {
+    /// Readings that the client asks for, with the format of the answer.
+    Selected { selection: Selection, format: codec_readings::Format },
+    /// New instances that the client wants as they arrive.
+    Live(LiveSelection),
+    /// A batch that it sends; `None` if it is refused.
+    New(Option<NewBatch>),
+}
+
+impl<H: Handler, I: Identity> Binding<H, I> {
+    /// Adds the body, if the method has one. `format` is that of the answer.
+    pub(super) fn with_body(
+        &self,
+        head: &Parts,
+        claims: &Claims<'_>,
+        request: RequestWithoutBody,
+        body: Option<BufferedBody>,
+        format: Format,
+    ) -> Result<ParsedRequest, Box<ResponsePrimitive>> {
+        match request {
+            RequestWithoutBody::Local { primitive, is_acceptable } => {
+                let (mut request, readings) = match &body {
+                    Some(body) if takes_readings(&primitive, &head.headers, &body.bytes) => {
+                        let (request, batch) = with_batch(head, primitive, &body.bytes);
+                        (request, Some(ReadingsPart::New(batch)))
+                    }
+                    _ => (self.local(head, primitive, is_acceptable, body.as_ref())?, None),
+                };
+                if self.identity.is_proved() {
+                    validate::names_itself(&self.config.scl, &request).map_err(refused)?;
+                }
+                readings::retain_own(&self.config.scl, &mut request);
+                Ok(ParsedRequest::Ours { request, body, readings })
+            }
+            RequestWithoutBody::Readings { primitive, selection, format } => {
+                let readings = Some(ReadingsPart::Selected { selection, format });
+                Ok(ParsedRequest::Ours { request: primitive, body, readings })
+            }
+            RequestWithoutBody::Live { primitive, selection } => {
+                let readings = Some(ReadingsPart::Live(selection));
+                Ok(ParsedRequest::Ours { request: primitive, body, readings })
+            }
+            RequestWithoutBody::Remote(request) => remote(head, claims, request, body, format, self.rules()),
+        }
+    }
+
+    /// Completes the primitive for a resource of this SCL. A malformed body becomes part of it, because the tree
+    /// refuses it after authorisation.
+    fn local(
+        &self,
+        head: &Parts,
+        mut primitive: RequestPrimitive,
+        is_acceptable: bool,
+        body: Option<&BufferedBody>,
+    ) -> Result<RequestPrimitive, Box<ResponsePrimitive>> {
+        if let Some(body) = body {
+            primitive.body =
+                intake::decode(&head.method, &primitive.target, &head.headers, &body.bytes, self.rules());
+            match intake::format(&head.headers) {
+                Some(Format::Json) => primitive.notify_media = NotifyMedia::Json,
+                Some(Format::Xml) => primitive.notify_media = NotifyMedia::Xml,
+                None => {}
+            }
+            if primitive.method == Method::Create {
+                primitive.method = intake::post(&primitive.body);
+            }
+            if primitive.method == Method::Create {
+                readings::add_span(&mut primitive);
+            }
+        }
+        // The others are answered without a body.
+        let is_answered_with_body =
+            matches!(primitive.method, Method::Create | Method::Retrieve | Method::Update);
+        if is_answered_with_body && !is_acceptable {
+            let info = "Accept: neither application/xml nor application/json";
+            return Err(refused(Refusal::new(StatusCode::NotAcceptable, info)));
+        }
+        Ok(primitive)
+    }
+}
+
+/// Returns true for a POST whose body is a batch of readings: at the readings of a container, or at the container itself
+/// unless the body is a document.
+fn takes_readings(primitive: &RequestPrimitive, headers: &HeaderMap, octets: &Bytes) -> bool {
+    primitive.method == Method::Create
+        && (readings::container_of(&primitive.target).is_some()
+            || readings::is_container(&primitive.target) && intake::is_value(headers, octets))
+}
+
+/// Returns the request that stores the body as a batch of readings. One that is refused becomes a malformed body, because
+/// the tree refuses it after authorisation.
+fn with_batch(
+    head: &Parts,
+    primitive: RequestPrimitive,
+    octets: &Bytes,
+) -> (RequestPrimitive, Option<NewBatch>) {
+    let container = readings::container_of(&primitive.target).unwrap_or_else(|| primitive.target.clone());
+    let media_type = head.headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
+    let query = target::without_target_id(head.uri.query().unwrap_or_default());
+    let entity = primitive.requesting_entity.clone();
+    let stored = intake::check_readings(&head.headers, octets)
+        .and_then(|()| readings::arrival(&query))
+        .and_then(|arrival| readings::store(&container, entity, media_type, octets, arrival));
+    let (body, readings, batch) = match stored {
+        Ok((stored, batch)) => (stored.body, stored.readings, Some(batch)),
+        Err(refusal) => (
+            Body::Malformed(refusal),
+            Some(ReadingsRequest::Store { span: None, once: true, is_retained: false }),
+            None,
+        ),
+    };
+    let target = container.child(READINGS);
+    (RequestPrimitive { target, body, readings, ..primitive }, batch)
+}
+
+/// Decides whether a request for another SCL is passed on at once, or stored here because its answer may come later.
+fn remote(
+    head: &Parts,
+    claims: &Claims<'_>,
+    request: RemoteRequest,
+    body: Option<BufferedBody>,
+    format: Format,
+    rules: Rules<'_>,
+) -> Result<ParsedRequest, Box<ResponsePrimitive>> {
+    let is_asked_for = request.deferral.correlation.is_some();
+    match request.deferral.trpdt {
+        None if !is_asked_for => {
+            let RemoteRequest { uri, requesting_entity: entity, via, .. } = request;
+            Ok(ParsedRequest::Elsewhere { uri, entity, via, body })
+        }
+        Some(delay) if !is_asked_for => {
+            let request = stored(head, claims, request, body.as_ref(), format, rules)?;
+            Ok(ParsedRequest::Held { request, delay, body })
+        }
+        _ => {
+            let request = stored(head, claims, request, body.as_ref(), format, rules)?;
+            Ok(ParsedRequest::Ours { request, body, readings: None })
+        }
+    }
+}
+
+/// Makes the primitive for a request to another SCL that may be stored here and sent later
+/// (docs/standard/procedures.md 16). Its body stays as it is.
+fn stored(
+    head: &Parts,
+    claims: &Claims<'_>,
+    request: RemoteRequest,
+    body: Option<&BufferedBody>,
+    format: Format,
+    rules: Rules<'_>,
+) -> Result<RequestPrimitive, Box<ResponsePrimitive>> {
+    let RemoteRequest { method, uri, requesting_entity, via, deferral } = request;
+    let mut primitive = RequestPrimitive {
+        conditions: conditions::read(claims),
+        correlation: deferral.correlation,
+        rcat: deferral.rcat,
+        trpdt: deferral.trpdt,
+        via,
+        group_request: group_request(&head.headers)?,
+        ..RequestPrimitive::new(method, saf::outward(&uri), requesting_entity)
+    };
+    if format == Format::Json {
+        primitive.notify_media = NotifyMedia::Json;
+    }
+    let query = target::without_target_id(head.uri.query().unwrap_or_default());
+    let (criteria, if_match) = criteria::read(&query).map_err(refused)?;
+    primitive.filter = Ok(criteria);
+    primitive.conditions.if_match.extend(if_match);
+    let Some(body) = body else { return Ok(primitive) };
+    if method == Method::Create {
+        // A POST's primitive depends on its body and the end of its target.
+        let target = uri.rsplit('/').next().and_then(Path::parse).unwrap_or_default();
+        primitive.method =
+            intake::post(&intake::decode(&head.method, &target, &head.headers, &body.bytes, rules));
+    }
+    let content_type = head.headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
+    if let Some(content_type) = content_type {
+        primitive.body = Body::Raw { content_type: content_type.to_owned(), bytes: body.bytes.clone() };
+    } else if !body.bytes.is_empty() {
+        return Err(refused(Refusal::new(StatusCode::BadRequest, "Content-Type: missing")));
+    }
+    Ok(primitive)
+}

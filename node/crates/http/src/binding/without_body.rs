@@ -1,0 +1,191 @@
+//! Second step of reading a request: everything else that its headers and query tell, for a resource of this SCL or of
+//! another one.
+
+use super::{Binding, head::RequestHead, refused};
+use crate::{
+    Handler,
+    correlation::{self, DeferralHeaders},
+    events,
+    handler::{LiveSelection, Selection},
+    identity::Identity,
+    names, readings,
+    request::{
+        claims::Claims,
+        conditions, criteria,
+        readings::{container_of, now, watched_container},
+        target::{self, Destination},
+    },
+    response::ResponseContext,
+};
+use banyan_codec::Format;
+use banyan_model::{
+    Entity, Method, Path, Refusal, RequestPrimitive, ResourceType, ResponsePrimitive, StatusCode, channel,
+    group,
+    primitive::{Conditions, NotifyMedia},
+};
+use http::{HeaderMap, request::Parts};
+
+/// A request whose body has not been read.
+#[allow(clippy::large_enum_variant, reason = "nearly all are local")]
+pub(super) enum RequestWithoutBody {
+    /// A request for a resource of this SCL.
+    Local {
+        primitive: RequestPrimitive,
+        /// False if the client does not accept the format in which a resource would be answered.
+        is_acceptable: bool,
+    },
+    /// A RETRIEVE of readings of this SCL, with the format of the answer.
+    Readings { primitive: RequestPrimitive, selection: Selection, format: readings::Format },
+    /// A RETRIEVE of instances or readings of this SCL as they arrive.
+    Live { primitive: RequestPrimitive, selection: LiveSelection },
+    /// A request for another SCL.
+    Remote(RemoteRequest),
+}
+
+/// A request for another SCL.
+pub(super) struct RemoteRequest {
+    pub(super) method: Method,
+    /// The URI of the target, or a path that begins with the id of an SCL.
+    pub(super) uri: String,
+    pub(super) requesting_entity: Entity,
+    pub(super) via: Vec<String>,
+    pub(super) deferral: DeferralHeaders,
+}
+
+impl<H: Handler, I: Identity> Binding<H, I> {
+    /// Reads the remaining headers and the query. A malformed query becomes part of the primitive, because the tree
+    /// refuses it after authorisation.
+    pub(super) fn without_body(
+        &self,
+        head: &Parts,
+        claims: &Claims<'_>,
+        request: RequestHead,
+        context: &mut ResponseContext,
+    ) -> Result<RequestWithoutBody, Box<ResponsePrimitive>> {
+        let scl = &self.config.scl;
+        let RequestHead { method, destination, requesting_entity, via, reached_at } = request;
+        let target = match destination {
+            Destination::Local(path) => path,
+            Destination::Remote(uri) => {
+                let deferral = correlation::read(scl, &head.headers).map_err(refused)?;
+                let request = RemoteRequest { method, uri, requesting_entity, via, deferral };
+                return Ok(RequestWithoutBody::Remote(request));
+            }
+        };
+        if head.method == http::Method::HEAD && channel::polled_at(&target).is_some() {
+            let mut refusal =
+                Refusal::new(StatusCode::MethodNotAllowed, "HEAD: would take a notify that nobody sees");
+            refusal.allow = vec![Method::Retrieve];
+            return Err(refused(refusal));
+        }
+        context.is_content = is_content(&target);
+        let is_acceptable = context.is_acceptable || may_be_content(&target);
+        let deferral = correlation::read(scl, &head.headers).map_err(refused)?;
+        let mut primitive = RequestPrimitive {
+            conditions: conditions::read(claims),
+            correlation: deferral.correlation,
+            rcat: deferral.rcat,
+            trpdt: deferral.trpdt,
+            via,
+            reference_point: self.reference_point.unwrap_or_else(|| self.identity.reference_point()),
+            group_request: group_request(&head.headers)?,
+            reached_at,
+            ..RequestPrimitive::new(method, target, requesting_entity)
+        };
+        if group::leads_to_members(&primitive.target) && context.format == Format::Json {
+            // The members' answers are documents within the answer. If the request has a body, its format decides
+            // later.
+            primitive.notify_media = NotifyMedia::Json;
+        }
+        if method == Method::Retrieve
+            && primitive.correlation.is_none()
+            && watched_container(&primitive.target).is_some()
+            && events::are_wanted(head, &context.accept)
+        {
+            return Ok(select_events(head, primitive, context));
+        }
+        if method == Method::Retrieve && container_of(&primitive.target).is_some() {
+            return select_readings(head, primitive, context);
+        }
+        if method == Method::Retrieve {
+            let read = criteria::read(head.uri.query().unwrap_or_default());
+            primitive.filter = read.map(|(mut criteria, if_match)| {
+                primitive.conditions.if_match.extend(if_match);
+                conditions::in_format(&mut criteria.if_none_match, context.format);
+                criteria
+            });
+            conditions::in_format(&mut primitive.conditions.if_none_match, context.format);
+        }
+        Ok(RequestWithoutBody::Local { primitive, is_acceptable })
+    }
+}
+
+/// Reads the query of a RETRIEVE of readings. One that is malformed becomes part of the primitive, as other criteria do.
+fn select_readings(
+    head: &Parts,
+    mut primitive: RequestPrimitive,
+    context: &mut ResponseContext,
+) -> Result<RequestWithoutBody, Box<ResponsePrimitive>> {
+    if primitive.correlation.is_some() {
+        let info = format!("{}: not for readings", names::spelled(&names::CORRELATION_ID));
+        return Err(refused(Refusal::new(StatusCode::BadRequest, info)));
+    }
+    context.prefer_json();
+    // The answer depends on the present time, too.
+    primitive.conditions = Conditions::default();
+    let query = target::without_target_id(head.uri.query().unwrap_or_default());
+    let selected = Selection::read(&query, now()).and_then(|(selection, name)| {
+        Ok((selection, readings::format(name.as_deref(), &context.accept, &head.headers)?))
+    });
+    let (selection, format) = selected.unwrap_or_else(|refusal| {
+        primitive.filter = Err(refusal);
+        (Selection::default(), readings::Format::Json)
+    });
+    Ok(RequestWithoutBody::Readings { primitive, selection, format })
+}
+
+/// Reads the query of a RETRIEVE of new instances. One that is malformed becomes part of the primitive, as other criteria do.
+fn select_events(
+    head: &Parts,
+    mut primitive: RequestPrimitive,
+    context: &mut ResponseContext,
+) -> RequestWithoutBody {
+    context.prefer_json();
+    primitive.conditions = Conditions::default();
+    let query = target::without_target_id(head.uri.query().unwrap_or_default());
+    let selection = LiveSelection::read(&query, events::last_id(&head.headers), now());
+    let selection = selection.unwrap_or_else(|refusal| {
+        primitive.filter = Err(refusal);
+        LiveSelection::default()
+    });
+    RequestWithoutBody::Live { primitive, selection }
+}
+
+/// True if a path may lead to raw content or to an application's own resources. Both are answered in their own media
+/// type, whatever the client accepts of ours.
+fn may_be_content(target: &Path) -> bool {
+    let segments = target.segments();
+    let application = ResourceType::Application;
+    let is_own = |name: &str| {
+        application.attribute(name).is_some()
+            || application.def().children.iter().any(|child| child.segment == name)
+    };
+    let served =
+        matches!(segments, [collection, _, below, ..] if collection == "applications" && !is_own(below));
+    served || is_content(target)
+}
+
+fn is_content(target: &Path) -> bool {
+    target.segments().iter().skip(1).any(|segment| segment == "content")
+}
+
+/// Returns the groupRequestIdentifier.
+pub(super) fn group_request(headers: &HeaderMap) -> Result<Option<String>, Box<ResponsePrimitive>> {
+    let Some(value) = headers.get(names::GROUP_REQUEST) else { return Ok(None) };
+    let text = value.to_str().ok().map(str::trim).filter(|text| !text.is_empty());
+    let text = text.ok_or_else(|| {
+        let info = format!("{}: not visible ASCII", names::spelled(&names::GROUP_REQUEST));
+        refused(Refusal::new(StatusCode::BadRequest, info))
+    })?;
+    Ok(Some(text.to_owned()))
+}

@@ -1,0 +1,255 @@
+//! Body of a response; reports when the connection has taken all of it.
+
+use crate::{
+    activity::OpenRequest,
+    gzip::Compressor,
+    handler::{ListingError, Pages, SentCallback},
+};
+use banyan_codec::OpenDocument;
+use bytes::Bytes;
+use futures_util::{Stream, stream};
+use hyper::body::{Body, Frame, SizeHint};
+use std::{
+    pin::Pin,
+    task::{Context, Poll},
+    time::Duration,
+};
+use tokio::time::{Sleep, sleep};
+
+/// Time in which the operating system of a client that is gone refuses what was sent to it.
+const REFUSED_WITHIN: Duration = Duration::from_secs(1);
+
+/// A complete body, or one that is written page by page: then this holds one page, and the next is fetched when the
+/// connection has taken it.
+///
+/// If a confirmation is wanted, the body is sent in two parts. The last octets follow after the connection had a chance
+/// to write the others, so a connection that is known to be broken never takes the complete body. If the client has
+/// ended its sending side, it may be gone without a sign. Then the last octets follow after a pause and one by one: by
+/// then its operating system has refused the first part, and writing the last octet but one fails.
+#[derive(Debug, Default)]
+pub struct ResponseBody {
+    first: Bytes,
+    last: Bytes,
+    /// True once the connection had a chance to write the first part.
+    turn: bool,
+    on_sent: Option<SentCallback>,
+    /// Pause before the last octets for a client that may be gone.
+    pause: Option<Pin<Box<Sleep>>>,
+    rest: Option<Rest>,
+    /// If set, the parts above are compressed.
+    compressor: Option<Box<Compressor>>,
+    /// The request that is answered.
+    request: Option<OpenRequest>,
+}
+
+/// Parts that follow the first one. An empty part only shows that there is progress.
+struct Rest(Pin<Box<dyn Stream<Item = Result<Bytes, ListingError>> + Send>>);
+
+impl std::fmt::Debug for Rest {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Rest")
+    }
+}
+
+/// Part of a listing that follows its first page.
+struct ListingRest {
+    /// `None` after the end of the document was written.
+    document: Option<OpenDocument>,
+    pages: Pages,
+}
+
+impl ListingRest {
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, ListingError>>> {
+        let Some(document) = &mut self.document else { return Poll::Ready(None) };
+        let part = match std::task::ready!(Pin::new(&mut self.pages).poll_next(cx)) {
+            Some(Ok(page)) => {
+                // Empty if none of the entries belongs to this document.
+                let entries = document.entries(&page.list, &page.entries);
+                entries.ok_or_else(|| ListingError(format!("{} came again", page.list)))
+            }
+            Some(Err(broken)) => Err(broken),
+            None => Ok(self.document.take().map(OpenDocument::end).unwrap_or_default()),
+        };
+        Poll::Ready(Some(part))
+    }
+}
+
+impl ResponseBody {
+    /// Creates a listing that begins with `first`.
+    pub(super) fn listing(first: Bytes, document: OpenDocument, pages: Pages) -> ResponseBody {
+        let mut rest = ListingRest { document: Some(document), pages };
+        ResponseBody::stream(first, stream::poll_fn(move |cx| rest.poll(cx)))
+    }
+
+    /// Creates a body that begins with `first`. The further parts are fetched as fast as the connection takes them.
+    pub(super) fn stream(
+        first: Bytes,
+        rest: impl Stream<Item = Result<Bytes, ListingError>> + Send + 'static,
+    ) -> ResponseBody {
+        ResponseBody { first, rest: Some(Rest(Box::pin(rest))), ..ResponseBody::default() }
+    }
+
+    /// Calls `on_sent` when the connection has taken the complete body; never if it does not.
+    pub fn confirm(&mut self, on_sent: SentCallback) {
+        self.last = self.first.split_off(self.first.len().saturating_sub(2));
+        self.on_sent = Some(on_sent);
+    }
+
+    /// Returns the confirmation, for a protocol that knows better when the body has arrived.
+    pub fn take_confirmation(&mut self) -> Option<SentCallback> {
+        self.on_sent.take()
+    }
+
+    /// Returns the first part: the whole body, unless it is a listing.
+    pub fn beginning(&self) -> &[u8] {
+        &self.first
+    }
+
+    /// True if the body is written page by page.
+    pub(super) fn is_listing(&self) -> bool {
+        self.rest.is_some()
+    }
+
+    /// Sends the body as gzip.
+    pub(super) fn compress(&mut self) {
+        self.compressor = Some(Box::new(Compressor::new()));
+    }
+
+    /// Keeps the request open until the connection has taken the body.
+    pub(super) fn belongs_to(&mut self, request: OpenRequest) {
+        self.request = Some(request);
+    }
+}
+
+impl From<Bytes> for ResponseBody {
+    fn from(bytes: Bytes) -> ResponseBody {
+        ResponseBody { first: bytes, ..ResponseBody::default() }
+    }
+}
+
+impl ResponseBody {
+    /// Returns the next part, not compressed.
+    fn poll_part(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, ListingError>>> {
+        if !self.first.is_empty() {
+            return Poll::Ready(Some(Ok(std::mem::take(&mut self.first))));
+        }
+        while let Some(rest) = &mut self.rest {
+            let part = std::task::ready!(rest.0.as_mut().poll_next(cx));
+            match (&part, &self.request) {
+                // The connection counts as active while the client reads.
+                (Some(Ok(_)), Some(request)) => request.touch(),
+                (Some(Ok(_)), None) => {}
+                _ => self.rest = None,
+            }
+            if !matches!(&part, Some(Ok(part)) if part.is_empty()) {
+                return Poll::Ready(part);
+            }
+        }
+        if self.last.is_empty() {
+            return Poll::Ready(None);
+        }
+        if self.last.len() > 1 && self.request.as_ref().is_some_and(OpenRequest::has_sending_ended) {
+            let pause = self.pause.get_or_insert_with(|| Box::pin(sleep(REFUSED_WITHIN)));
+            std::task::ready!(pause.as_mut().poll(cx));
+            self.turn = false;
+            return Poll::Ready(Some(Ok(self.last.split_to(1))));
+        }
+        if !std::mem::replace(&mut self.turn, true) {
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        if let Some(on_sent) = self.on_sent.take() {
+            on_sent.call();
+        }
+        Poll::Ready(Some(Ok(std::mem::take(&mut self.last))))
+    }
+
+    fn poll_compressed(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, ListingError>>> {
+        loop {
+            if let Some(part) = self.compressor.as_mut().and_then(|compressor| compressor.part()) {
+                return Poll::Ready(Some(Ok(part)));
+            }
+            match std::task::ready!(self.poll_part(cx)) {
+                Some(Ok(part)) => {
+                    if let Some(compressor) = &mut self.compressor {
+                        compressor.add(part);
+                    }
+                }
+                Some(Err(broken)) => return Poll::Ready(Some(Err(broken))),
+                None => return Poll::Ready(self.compressor.take().map(|compressor| Ok(compressor.end()))),
+            }
+        }
+    }
+}
+
+impl Body for ResponseBody {
+    type Data = Bytes;
+    type Error = ListingError;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, ListingError>>> {
+        let part = match self.compressor {
+            None => self.poll_part(cx),
+            Some(_) => self.poll_compressed(cx),
+        };
+        part.map(|part| part.map(|part| part.map(Frame::data)))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.first.is_empty() && self.last.is_empty() && self.rest.is_none() && self.compressor.is_none()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        match (&self.rest, &self.compressor) {
+            (None, None) => SizeHint::with_exact((self.first.len() + self.last.len()) as u64),
+            _ => SizeHint::default(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use http_body_util::BodyExt;
+    use std::sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    };
+
+    fn body(text: &'static str) -> (ResponseBody, Arc<AtomicBool>) {
+        let mut body = ResponseBody::from(Bytes::from_static(text.as_bytes()));
+        let told = Arc::default();
+        let tell: Arc<AtomicBool> = Arc::clone(&told);
+        body.confirm(SentCallback::new(move || tell.store(true, Ordering::Relaxed)));
+        (body, told)
+    }
+
+    #[tokio::test]
+    async fn who_wants_word_gets_it_with_the_last_octets_and_not_before() {
+        let (mut answer, told) = body("notify");
+        assert_eq!(answer.size_hint().exact(), Some(6));
+        let first = answer.frame().await.expect("a frame").expect("no error");
+        assert_eq!(first.into_data().expect("data"), "noti");
+        assert!(!told.load(Ordering::Relaxed));
+        let last = answer.frame().await.expect("a frame").expect("no error");
+        assert_eq!(last.into_data().expect("data"), "fy");
+        assert!(told.load(Ordering::Relaxed) && answer.is_end_stream());
+    }
+
+    #[tokio::test]
+    async fn a_body_that_was_not_taken_tells_nobody() {
+        let (mut answer, told) = body("notify");
+        let _ = answer.frame().await;
+        drop(answer);
+        assert!(!told.load(Ordering::Relaxed));
+    }
+
+    #[tokio::test]
+    async fn a_body_that_nobody_wants_word_of_is_one_frame() {
+        let mut answer = ResponseBody::from(Bytes::from_static(b"x"));
+        assert_eq!(answer.frame().await.expect("a frame").expect("ok").into_data().expect("data"), "x");
+        assert!(answer.frame().await.is_none());
+    }
+}

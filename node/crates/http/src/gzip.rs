@@ -1,0 +1,129 @@
+//! gzip for long documents, for clients that accept it.
+//!
+//! Each part is compressed when the connection takes it, so that a large document keeps no thread busy for long.
+
+use crate::Response;
+use bytes::Bytes;
+use flate2::{Compression, write::GzEncoder};
+use http::{HeaderMap, HeaderValue, header};
+use std::io::Write;
+
+/// Size from which a document is compressed, in octets.
+const LONG: usize = 16 << 10;
+/// Octets that are compressed at once.
+const PART: usize = 64 << 10;
+
+/// Compresses a document if it is long and the client accepts gzip.
+pub(super) fn apply(request: &HeaderMap, response: &mut Response) {
+    let body = response.body_mut();
+    if !(body.is_listing() || body.beginning().len() >= LONG) {
+        return;
+    }
+    let is_accepted = accepts(request);
+    if is_accepted {
+        body.compress();
+    }
+    let headers = response.headers_mut();
+    headers.append(header::VARY, HeaderValue::from_static("accept-encoding"));
+    if is_accepted {
+        headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+        let plain = headers.get(header::ETAG).and_then(|tag| tag.to_str().ok()?.strip_suffix('"'));
+        let tag = plain
+            .and_then(|plain| HeaderValue::try_from(format!("{plain}{}\"", banyan_codec::GZIP_MARK)).ok());
+        if let Some(tag) = tag {
+            headers.insert(header::ETAG, tag);
+        }
+    }
+}
+
+fn accepts(request: &HeaderMap) -> bool {
+    let texts = request.get_all(header::ACCEPT_ENCODING).iter().filter_map(|value| value.to_str().ok());
+    texts.flat_map(|text| text.split(',')).any(|coding| {
+        let (name, parameters) = coding.split_once(';').unwrap_or((coding, ""));
+        let quality = parameters.trim().strip_prefix("q=").map(|quality| quality.trim().parse::<f32>());
+        name.trim().eq_ignore_ascii_case("gzip") && !matches!(quality, Some(Ok(0.0)))
+    })
+}
+
+/// The compressed form of a body that comes in parts.
+#[derive(Debug)]
+pub(super) struct Compressor {
+    encoder: GzEncoder<Vec<u8>>,
+    /// Octets that are not compressed yet.
+    source: Bytes,
+}
+
+impl Compressor {
+    pub(super) fn new() -> Compressor {
+        Compressor { encoder: GzEncoder::new(Vec::new(), Compression::fast()), source: Bytes::new() }
+    }
+
+    /// Takes the next octets. The ones before them must have been compressed.
+    pub(super) fn add(&mut self, source: Bytes) {
+        self.source = source;
+    }
+
+    /// Returns the next compressed octets; `None` if more have to be added first.
+    pub(super) fn part(&mut self) -> Option<Bytes> {
+        if self.source.is_empty() {
+            return None;
+        }
+        let part = self.source.split_to(self.source.len().min(PART));
+        // The flush makes everything so far readable for the client.
+        let result = self.encoder.write_all(&part).and_then(|()| self.encoder.flush());
+        result.expect("a vector takes everything");
+        Some(std::mem::take(self.encoder.get_mut()).into())
+    }
+
+    /// Returns the end.
+    pub(super) fn end(self) -> Bytes {
+        self.encoder.finish().expect("a vector takes everything").into()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use flate2::read::GzDecoder;
+    use http_body_util::BodyExt;
+    use std::io::Read;
+
+    #[test]
+    fn only_clients_that_accept_it_get_gzip() {
+        for (value, expected) in [
+            ("gzip", true),
+            ("br, GZIP;q=0.5", true),
+            ("deflate, gzip;q=1.0, *;q=0.5", true),
+            ("gzip;q=0", false),
+            ("identity", false),
+            ("", false),
+        ] {
+            let headers = HeaderMap::from_iter([(header::ACCEPT_ENCODING, HeaderValue::from_static(value))]);
+            assert_eq!(accepts(&headers), expected, "{value}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_long_document_arrives_whole() {
+        let document: String =
+            (0..40_000).map(|number| format!("<reference>/m2m/{number}</reference>")).collect();
+        let mut response = Response::new(Bytes::from(document.clone()).into());
+        response.headers_mut().insert(header::ETAG, HeaderValue::from_static("\"7.x\""));
+        let accepted = HeaderMap::from_iter([(header::ACCEPT_ENCODING, HeaderValue::from_static("gzip"))]);
+        apply(&accepted, &mut response);
+        assert_eq!(response.headers()[header::ETAG], "\"7.x.gz\"");
+        let body = response.into_body().collect().await.unwrap().to_bytes();
+        assert!(body.len() * 4 < document.len(), "{} of {}", body.len(), document.len());
+        let mut read = String::new();
+        GzDecoder::new(&body[..]).read_to_string(&mut read).unwrap();
+        assert_eq!(read, document);
+    }
+
+    #[test]
+    fn a_short_document_stays_as_it_is() {
+        let mut response = Response::new(Bytes::from_static(b"<m2m:container/>").into());
+        let accepted = HeaderMap::from_iter([(header::ACCEPT_ENCODING, HeaderValue::from_static("gzip"))]);
+        apply(&accepted, &mut response);
+        assert!(response.headers().is_empty());
+    }
+}

@@ -1,0 +1,273 @@
+//! Interface to the component that answers primitives: the edge's forwarder, or a fake in a test.
+
+pub use crate::request::{
+    live::{EventId, LiveSelection, NoEventId},
+    selection::Selection,
+};
+
+use crate::Hop;
+use banyan_codec::readings::{Reading, Summary};
+use banyan_model::{
+    Path, Refusal, Representation, RequestPrimitive, ResponsePrimitive, StatusCode, Timestamp,
+    value::{NamedReference, Struct},
+};
+use banyan_net::Peer;
+use futures_util::Stream;
+use std::{
+    pin::Pin,
+    task::{Context, Poll},
+};
+
+/// Answers requests. Dropping the future (the peer disconnected) must be harmless; a write may or may not have
+/// happened.
+pub trait Handler: Send + Sync + 'static {
+    /// Answers one request. The implementation limits the time; a refusal or an overload is an answer, too.
+    fn handle(&self, request: RequestPrimitive) -> impl Future<Output = ResponsePrimitive> + Send;
+
+    /// Returns the next hop of a request for another SCL. `uri` is absolute, or a path whose first segment is the id of
+    /// an SCL.
+    fn route(&self, uri: String) -> impl Future<Output = Result<Hop, Refusal>> + Send {
+        let _ = uri;
+        async { Err(Refusal::not_found()) }
+    }
+
+    /// Like [`Handler::route`], with the URI of the hop at the other points of contact of its SCL.
+    fn route_with_alternatives(
+        &self,
+        uri: String,
+    ) -> impl Future<Output = Result<(Hop, Vec<String>), Refusal>> + Send {
+        async { Ok((self.route(uri).await?, Vec::new())) }
+    }
+
+    /// Returns false if it is certain that no registered SCL has the address of `uri`, which is absolute.
+    fn is_claimed(&self, uri: String) -> impl Future<Output = bool> + Send {
+        async { !matches!(self.route(uri).await, Err(refusal) if refusal.status == StatusCode::NotFound) }
+    }
+
+    /// Sends a requestNotify into a communicationChannel and returns the responseNotify that answers it.
+    fn through(
+        &self,
+        channel: Path,
+        message: Struct,
+        correlation_id: String,
+    ) -> impl Future<Output = Result<Struct, Refusal>> + Send {
+        let _ = (channel, message, correlation_id);
+        async { Err(Refusal::not_found()) }
+    }
+
+    /// Returns a correlationID that no other request in a channel has.
+    fn correlation_id(&self) -> String {
+        String::new()
+    }
+
+    /// Answers one request, like [`Handler::handle`], and also gets the peer and can ask for confirmation that the
+    /// answer was sent.
+    fn exchange(&self, request: RequestPrimitive, peer: &Peer) -> impl Future<Output = Exchange> + Send {
+        let _ = peer;
+        async { self.handle(request).await.into() }
+    }
+
+    /// Reads readings of a container. `request` is the RETRIEVE of them; this function adds the query for the nodes.
+    fn readings(
+        &self,
+        request: RequestPrimitive,
+        selection: Selection,
+    ) -> impl Future<Output = Result<SelectedLines, ResponsePrimitive>> + Send {
+        let _ = (request, selection);
+        async { Err(Refusal::not_found().into()) }
+    }
+
+    /// Opens a stream with the new instances of a container. `request` is the RETRIEVE of its readings or contentInstances,
+    /// which decides about the form of the stream and about the answer to those who get none.
+    fn watch(
+        &self,
+        request: RequestPrimitive,
+        selection: LiveSelection,
+    ) -> impl Future<Output = Result<LiveStream, ResponsePrimitive>> + Send {
+        let _ = (request, selection);
+        async { Err(Refusal::not_found().into()) }
+    }
+}
+
+/// Readings, or summaries of them, in order of time.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[allow(missing_docs)]
+pub enum Lines {
+    Readings(Vec<Reading>),
+    Summaries(Vec<Summary>),
+}
+
+/// The lines that a client has selected.
+#[derive(Debug)]
+pub struct SelectedLines {
+    /// The first of them, in parts.
+    pub first: Vec<Lines>,
+    /// The others, unless these were all.
+    pub rest: Option<LineStream>,
+    /// Selects the lines after these, if the limit was reached and there are any.
+    pub next: Option<NextLines>,
+}
+
+/// The part of a [`Selection`] in which the next answer differs.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[allow(missing_docs)]
+pub struct NextLines {
+    pub since: Option<Timestamp>,
+    pub until: Option<Timestamp>,
+    pub newest: Option<u64>,
+    pub skip: u64,
+}
+
+/// Lines that are fetched as fast as the connection takes them.
+pub struct LineStream(Pin<Box<dyn Stream<Item = Result<Lines, ListingError>> + Send>>);
+
+impl LineStream {
+    /// Wraps a stream of lines.
+    pub fn new(lines: impl Stream<Item = Result<Lines, ListingError>> + Send + 'static) -> LineStream {
+        LineStream(Box::pin(lines))
+    }
+}
+
+impl Stream for LineStream {
+    type Item = Result<Lines, ListingError>;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.0.as_mut().poll_next(cx)
+    }
+}
+
+impl std::fmt::Debug for LineStream {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("LineStream")
+    }
+}
+
+/// A new instance in a live stream.
+#[derive(Clone, PartialEq, Debug)]
+pub struct LiveEvent {
+    /// The instance after which the stream goes on.
+    pub id: EventId,
+    /// Number of instances before it that were deleted before they could be read.
+    pub missed: u64,
+    /// `None`: it has nothing that the client has selected.
+    pub content: Option<LiveContent>,
+}
+
+/// Form of a new instance.
+#[derive(Clone, PartialEq, Debug)]
+#[allow(missing_docs)]
+pub enum LiveContent {
+    Readings(Vec<Reading>),
+    Instance(Representation),
+}
+
+/// The end of a live stream that goes on after the last event if the client comes back.
+#[derive(Clone, PartialEq, Debug)]
+pub enum LiveEnd {
+    /// The client may not read the container any more, or it was deleted.
+    Refused(Refusal),
+    /// Something failed.
+    Broken(String),
+}
+
+/// New instances that are fetched as fast as the connection takes them. Ends without a reason when the edge stops.
+pub struct LiveStream(Pin<Box<dyn Stream<Item = Result<LiveEvent, LiveEnd>> + Send>>);
+
+impl LiveStream {
+    /// Wraps a stream of events.
+    pub fn new(events: impl Stream<Item = Result<LiveEvent, LiveEnd>> + Send + 'static) -> LiveStream {
+        LiveStream(Box::pin(events))
+    }
+}
+
+impl Stream for LiveStream {
+    type Item = Result<LiveEvent, LiveEnd>;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.0.as_mut().poll_next(cx)
+    }
+}
+
+impl std::fmt::Debug for LiveStream {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("LiveStream")
+    }
+}
+
+/// An answer, and what happens after it.
+#[derive(Debug)]
+pub struct Exchange {
+    /// The answer.
+    pub response: ResponsePrimitive,
+    /// Called when the whole answer was handed to the connection, if it is a success.
+    pub handed: Option<SentCallback>,
+    /// Remaining pages of an answer whose lists are incomplete (`ResponsePrimitive::next`). They are fetched as fast as
+    /// the connection takes them.
+    pub rest: Option<Pages>,
+}
+
+/// The remaining pages of a listing.
+pub struct Pages(Pin<Box<dyn Stream<Item = Result<Page, ListingError>> + Send>>);
+
+/// Further entries of one list in a collection; lists come in the order of their document.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Page {
+    /// The attribute.
+    pub list: String,
+    /// Its next entries.
+    pub entries: Vec<NamedReference>,
+}
+
+/// A listing that could not be completed. The document stays incomplete, and the connection ends so that the client
+/// notices.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("the listing broke off: {0}")]
+pub struct ListingError(pub String);
+
+impl Pages {
+    /// Wraps a stream of pages.
+    pub fn new(pages: impl Stream<Item = Result<Page, ListingError>> + Send + 'static) -> Pages {
+        Pages(Box::pin(pages))
+    }
+}
+
+impl Stream for Pages {
+    type Item = Result<Page, ListingError>;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.0.as_mut().poll_next(cx)
+    }
+}
+
+impl std::fmt::Debug for Pages {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Pages")
+    }
+}
+
+impl From<ResponsePrimitive> for Exchange {
+    fn from(response: ResponsePrimitive) -> Exchange {
+        Exchange { response, handed: None, rest: None }
+    }
+}
+
+/// Callback for an answer that was handed to the connection. Must not block.
+pub struct SentCallback(Box<dyn FnOnce() + Send>);
+
+impl SentCallback {
+    /// Wraps a function, which is called at most once.
+    pub fn new(callback: impl FnOnce() + Send + 'static) -> SentCallback {
+        SentCallback(Box::new(callback))
+    }
+
+    /// Runs the callback.
+    pub fn call(self) {
+        (self.0)();
+    }
+}
+
+impl std::fmt::Debug for SentCallback {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Handed")
+    }
+}

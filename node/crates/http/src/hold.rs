@@ -1,0 +1,182 @@
+//! Holds the connection of a request for another SCL that tolerates a delay and has no correlationID, for up to that
+//! delay (docs/standard/procedures.md 16.4).
+//!
+//! The request is stored under a generated correlationID, like one whose answer comes later, and polled until the
+//! answer is there. If the client disconnects, the request stays stored and is still carried out. A client that has ended
+//! its sending side may be gone: its connection is held for [`PATIENCE`] only.
+//!
+//! Limits: at most [`HOLD_MS_MAX`] of the delay count; at most [`HELD_MAX`] requests are held at once, of which one
+//! requestingEntity gets only a share. Further ones are rejected and not stored.
+
+use crate::{Handler, handler::Exchange, sending_ended};
+use banyan_model::{
+    Refusal, RequestPrimitive, ResponsePrimitive, StatusCode, Timestamp, primitive::Correlation, saf::Trpdt,
+};
+use banyan_net::{FairPool, Peer};
+use banyan_program::clock;
+use std::{pin::pin, time::Duration};
+use tokio::time::{Instant, sleep};
+
+const HELD_MAX: usize = 1_024;
+/// Limit of the delay: ten minutes.
+const HOLD_MS_MAX: i64 = 600_000;
+/// Time after the delay in which the SCL tries a last time and reports the result.
+const LAST_WORD: Duration = Duration::from_secs(15);
+/// Time for which a connection is held after its client has ended its sending side.
+const PATIENCE: Duration = Duration::from_secs(30);
+const ASK_MIN: Duration = Duration::from_millis(5);
+const ASK_MAX: Duration = Duration::from_millis(500);
+
+/// Limits the number of held requests.
+#[derive(Debug)]
+pub(super) struct HeldConnections(FairPool);
+
+impl Default for HeldConnections {
+    fn default() -> HeldConnections {
+        HeldConnections(FairPool::new(HELD_MAX))
+    }
+}
+
+impl HeldConnections {
+    /// Returns the answer to a request that tolerates this delay and has no correlationID.
+    pub(super) async fn answer<H: Handler>(
+        &self,
+        handler: &H,
+        mut request: RequestPrimitive,
+        delay: Trpdt,
+        peer: &Peer,
+    ) -> Exchange {
+        let Some(_permit) = self.0.take(&request.requesting_entity.0, 1) else {
+            let why = "X-etsi-trpdt: too many connections are held; send it with a X-etsi-correlationID";
+            return ResponsePrimitive::from(Refusal::new(StatusCode::ServiceUnavailable, why)).into();
+        };
+        let now = now();
+        let until = delay.deadline(now).min(Timestamp(now.0.saturating_add(HOLD_MS_MAX)));
+        let time_left = Duration::from_millis(until.0.saturating_sub(now.0).max(0).unsigned_abs());
+        let end = Instant::now() + time_left + LAST_WORD;
+        request.trpdt = Some(Trpdt::At(until));
+        request.correlation = Some(Correlation { id: handler.correlation_id(), contact: None });
+        let mut is_stored = false;
+        let mut pause = ASK_MIN;
+        let mut may_be_gone = pin!(sending_ended(PATIENCE));
+        loop {
+            let answer = handler.exchange(request.clone(), peer).await;
+            is_stored |= answer.response.is_pending();
+            if !(is_stored && may_change(&answer.response)) {
+                return answer;
+            }
+            let is_over = Instant::now() + pause >= end
+                || tokio::select! {
+                    () = sleep(pause) => false,
+                    () = &mut may_be_gone => true,
+                };
+            if is_over {
+                let why = "the time is over, and what came of the request is not known";
+                return ResponsePrimitive::from(Refusal::new(StatusCode::GatewayTimeout, why)).into();
+            }
+            pause = (pause * 2).min(ASK_MAX);
+        }
+    }
+}
+
+/// True if a later poll for a stored request may return something else: the answer is not there yet, or its shard is
+/// unavailable.
+fn may_change(answer: &ResponsePrimitive) -> bool {
+    let is_unavailable = matches!(answer.status, StatusCode::ServiceUnavailable | StatusCode::RequestTimeout);
+    answer.is_pending() || is_unavailable
+}
+
+fn now() -> Timestamp {
+    Timestamp(clock::now_ms())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use banyan_model::{Entity, Method, Path, time::XsdDuration};
+    use parking_lot::Mutex;
+    use std::collections::VecDeque;
+
+    /// Returns the given statuses in turn and records the requests.
+    struct Answers(Mutex<VecDeque<StatusCode>>, Mutex<Vec<RequestPrimitive>>);
+
+    impl Handler for Answers {
+        async fn handle(&self, request: RequestPrimitive) -> ResponsePrimitive {
+            self.1.lock().push(request);
+            let mut left = self.0.lock();
+            let status = if left.len() > 1 { left.pop_front() } else { left.front().copied() };
+            ResponsePrimitive::status(status.expect("one at least"))
+        }
+
+        fn correlation_id(&self) -> String {
+            "ours".to_owned()
+        }
+    }
+
+    fn delay(ms: u64) -> Trpdt {
+        Trpdt::After(XsdDuration { negative: false, months: 0, millis: ms })
+    }
+
+    /// Returns the status, the requests and the time that it took.
+    fn peer() -> Peer {
+        let address = ([127, 0, 0, 1], 1).into();
+        Peer { address, certificates: Vec::new(), secure: false, session: None }
+    }
+
+    async fn play(said: &[StatusCode], ms: u64) -> (StatusCode, Vec<RequestPrimitive>, Duration) {
+        let answers = Answers(Mutex::new(said.iter().copied().collect()), Mutex::default());
+        let target = Path::scl_base().child("applications");
+        let request = RequestPrimitive::new(Method::Retrieve, target, Entity("/m2m/a".to_owned()));
+        let began = Instant::now();
+        let answer = HeldConnections::default().answer(&answers, request, delay(ms), &peer()).await;
+        (answer.response.status, answers.1.into_inner(), began.elapsed())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stored_request_is_asked_for_under_one_id_until_it_has_its_answer() {
+        use StatusCode::{Accepted, Created, NotFound, ServiceUnavailable};
+        let said = [Accepted, Accepted, ServiceUnavailable, Accepted, Created];
+        let (status, asked, _) = play(&said, 60_000).await;
+        assert_eq!((status, asked.len()), (Created, said.len()));
+        let first = asked[0].correlation.as_ref().map(|correlation| correlation.id.as_str());
+        assert_eq!(first, Some("ours"));
+        assert!(asked.iter().all(|one| one == &asked[0]), "each is a repetition of the first");
+
+        for refused in [ServiceUnavailable, NotFound] {
+            let (status, asked, _) = play(&[refused], 60_000).await;
+            assert_eq!((status, asked.len()), (refused, 1), "nothing was stored");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn it_is_held_as_long_as_its_delay_and_not_for_ever() {
+        for (ms, held) in [(30_000, Duration::from_secs(30)), (u64::MAX, Duration::from_secs(600))] {
+            let (status, asked, took) = play(&[StatusCode::Accepted], ms).await;
+            assert_eq!(status, StatusCode::GatewayTimeout);
+            assert!(took >= held && took <= held + LAST_WORD, "{took:?}");
+            let Some(Trpdt::At(until)) = asked[0].trpdt else { panic!("{:?}", asked[0].trpdt) };
+            let left = u128::try_from(until.0 - now().0).expect("it is to come");
+            assert!(left <= held.as_millis(), "{left}");
+        }
+    }
+
+    /// Answers an EXECUTE: it has started a command.
+    struct Started;
+
+    impl Handler for Started {
+        async fn handle(&self, _: RequestPrimitive) -> ResponsePrimitive {
+            let resource_uri = Some("/m2m/command".to_owned());
+            ResponsePrimitive { resource_uri, ..ResponsePrimitive::status(StatusCode::Accepted) }
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_command_that_has_started_is_an_answer() {
+        let request = RequestPrimitive::new(Method::Execute, Path::default(), Entity(String::new()));
+        let began = Instant::now();
+        let held = HeldConnections::default();
+        let answer = held.answer(&Started, request, delay(60_000), &peer()).await;
+        assert_eq!(answer.response.resource_uri.as_deref(), Some("/m2m/command"));
+        assert!(began.elapsed() < ASK_MIN, "it is not executed again");
+    }
+}

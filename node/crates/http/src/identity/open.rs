@@ -1,0 +1,28 @@
+//! Open mode, for `dev` and closed test networks: every client is taken to be whoever it claims to be.
+
+use super::{
+    Authorization, Claims, Identification, Identity, authorization, claimed_entity, decode_user, missing,
+};
+use banyan_model::{Refusal, Scl};
+use banyan_net::Peer;
+
+/// Accepts the entity in `From` (V2), else the user part of HTTP Basic (V1).
+#[derive(Clone, Debug)]
+pub struct OpenMode {
+    /// Names of this SCL; the entity of its own sclBase may do everything.
+    pub scl: Scl,
+}
+
+impl Identity for OpenMode {
+    fn requester(&self, _peer: &Peer, claims: &Claims<'_>) -> Result<Identification, Refusal> {
+        if let Some(from) = claimed_entity(claims)? {
+            return Ok(Identification::Known(self.scl.entity(from)));
+        }
+        match authorization(claims)? {
+            Some(Authorization::Basic { user, .. }) if !user.is_empty() => {
+                Ok(Identification::Known(self.scl.entity(&decode_user(&user)?)))
+            }
+            _ => Err(missing("requestingEntity: neither From nor HTTP Basic names one")),
+        }
+    }
+}

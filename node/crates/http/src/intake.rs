@@ -1,0 +1,284 @@
+//! Reads a body, with limits for size, time and the total of all bodies in memory, and decodes it.
+
+use crate::request::readings;
+use banyan_codec::{Expect, Format, Limits, decode_content, readings::JsonKind};
+use banyan_model::{Body, Method, Path, Refusal, ResponsePrimitive, StatusCode, tables};
+use banyan_net::{Budget, Share};
+use bytes::{Bytes, BytesMut};
+use http::{HeaderMap, HeaderName, HeaderValue, header};
+use http_body_util::BodyExt;
+use hyper::body::{Body as _, Incoming};
+use std::time::Duration;
+use tokio::time::{Instant, timeout_at};
+
+/// The body of a request: one that is still arriving, or one that another protocol has brought.
+pub type RequestBody = http_body_util::Either<Incoming, http_body_util::Full<Bytes>>;
+
+/// A body with its share of the budget.
+#[derive(Debug)]
+pub struct BufferedBody {
+    /// Its octets.
+    pub bytes: Bytes,
+    pub(super) _share: Share,
+}
+
+/// Limits for one body.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Bounds {
+    pub(super) bytes_max: usize,
+    /// Time limit from the header to the end of the body.
+    pub(super) timeout: Duration,
+    /// Minimum rate in octets per second; 0 disables it.
+    pub(super) rate_min: u64,
+}
+
+impl Bounds {
+    /// Returns the minimum rate for a body of this announced length. A body that could end in time at that rate has the
+    /// whole `timeout`: a rate says nothing about the four octets of a measurement, whose radio may pause for seconds.
+    fn rate_for(&self, announced: u64) -> u64 {
+        let in_time = self.rate_min.saturating_mul(self.timeout.as_secs());
+        if announced > in_time { self.rate_min } else { 0 }
+    }
+}
+
+/// Time for which a body may be slow.
+const GRACE: Duration = Duration::from_secs(5);
+
+/// Refuses headers that leave the length or type of a body ambiguous: a proxy between the client and this server may
+/// have read a different request. [`crate::guard`] has refused ambiguities that hyper repairs before it calls this.
+pub(super) fn framing(headers: &HeaderMap) -> Result<(), Refusal> {
+    let bad = |info: &str| Err(Refusal::new(StatusCode::BadRequest, info));
+    // A value that is not text is not understood.
+    let all = |name: HeaderName| {
+        headers.get_all(name).iter().map(|value: &HeaderValue| value.to_str().unwrap_or_default())
+    };
+    let is = |text: &str, coding: &str| text.trim().eq_ignore_ascii_case(coding);
+    if headers.get_all(header::CONTENT_TYPE).iter().count() > 1 {
+        return bad("Content-Type: given twice");
+    }
+    let codings: Vec<&str> = all(header::TRANSFER_ENCODING).flat_map(|text| text.split(',')).collect();
+    let is_framed = codings.is_empty() || matches!(codings.as_slice(), [only] if is(only, "chunked"));
+    if !is_framed {
+        return bad("Transfer-Encoding: only chunked is understood");
+    }
+    let mut encodings = all(header::CONTENT_ENCODING).flat_map(|text| text.split(','));
+    if encodings.all(|encoding| is(encoding, "identity")) {
+        return Ok(());
+    }
+    let info = "Content-Encoding: only identity is understood";
+    Err(Refusal::new(StatusCode::UnsupportedMediaType, info))
+}
+
+/// Reads a whole body. Its refusals are `PayloadTooLarge`, `RequestTimeout`, `ServiceUnavailable` (the shared memory is
+/// used up) and `BadRequest` if the body broke off (the client may be gone).
+pub(super) async fn read(
+    mut body: RequestBody,
+    bounds: Bounds,
+    budget: &Budget,
+) -> Result<BufferedBody, Box<ResponsePrimitive>> {
+    let Bounds { bytes_max, timeout, .. } = bounds;
+    let too_large = || refuse(StatusCode::PayloadTooLarge, format!("body: more than {bytes_max} octets"));
+    let announced = body.size_hint().lower();
+    let rate_min = bounds.rate_for(announced);
+    if announced > u64::try_from(bytes_max).unwrap_or(u64::MAX) {
+        return Err(too_large());
+    }
+    let began = Instant::now();
+    let deadline = began + timeout;
+    // Most bodies are one frame, which is not copied; only further ones are collected.
+    let mut first = Bytes::new();
+    let mut rest = BytesMut::new();
+    let mut share = Share::default();
+    loop {
+        let length = (first.len() + rest.len()) as u64;
+        // Without a minimum rate only the overall deadline applies.
+        let millis = length.saturating_mul(1_000).checked_div(rate_min).unwrap_or(u64::MAX);
+        let due = (began + GRACE).checked_add(Duration::from_millis(millis)).unwrap_or(deadline);
+        let frame = timeout_at(deadline.min(due), body.frame()).await;
+        let frame = frame.map_err(|_| {
+            if due < deadline {
+                refuse(StatusCode::RequestTimeout, format!("body: slower than {rate_min} octets a second"))
+            } else {
+                refuse(StatusCode::RequestTimeout, format!("body: took longer than {timeout:?}"))
+            }
+        })?;
+        let Some(frame) = frame else { break };
+        let frame = frame.map_err(|_| refuse(StatusCode::BadRequest, "body: broke off"))?;
+        // Trailers are ignored.
+        let Ok(data) = frame.into_data() else { continue };
+        let length = first.len() + rest.len() + data.len();
+        if length > bytes_max {
+            return Err(too_large());
+        }
+        budget.grow(&mut share, length).map_err(|refusal| {
+            let unavailable = ResponsePrimitive::from(refusal);
+            Box::new(ResponsePrimitive { retry_after_ms: Some(1_000), ..unavailable })
+        })?;
+        if first.is_empty() && rest.is_empty() {
+            first = data
+        } else {
+            rest.extend_from_slice(&std::mem::take(&mut first));
+            rest.extend_from_slice(&data);
+        }
+    }
+    let bytes = if rest.is_empty() { first } else { rest.freeze() };
+    Ok(BufferedBody { bytes, _share: share })
+}
+
+/// Returns the format of the request body's media type, if it is XML or JSON.
+pub(super) fn format(headers: &HeaderMap) -> Option<Format> {
+    Format::from_media_type(headers.get(header::CONTENT_TYPE)?.to_str().ok()?)
+}
+
+/// Media type that `curl -d` and similar clients send if they are not told another one.
+const FORM: &str = "application/x-www-form-urlencoded";
+
+/// Said to whoever sends a document of another kind as a value.
+const AS_VALUE: &str = "to store this document as it is, send it as contentInstance.content.textContent";
+
+/// Returns the format of a document that was sent as a form.
+pub(super) fn typed_format(headers: &HeaderMap, bytes: &Bytes) -> Option<Format> {
+    let content_type = headers.get(header::CONTENT_TYPE)?.to_str().ok()?;
+    document_format(bytes).filter(|_| content_type.trim_start().starts_with(FORM))
+}
+
+/// Returns the format of a document, judged by its first character.
+fn document_format(bytes: &Bytes) -> Option<Format> {
+    match bytes.iter().find(|octet| !octet.is_ascii_whitespace())? {
+        b'{' => Some(Format::Json),
+        b'<' => Some(Format::Xml),
+        _ => None,
+    }
+}
+
+/// True if a document names its root, a contentInstance; other documents are values.
+fn is_instance(bytes: &Bytes) -> bool {
+    const NAME: &[u8] = b"contentInstance";
+    // Only an XML declaration and namespaces may precede it.
+    let head = &bytes[..bytes.len().min(256)];
+    head.windows(NAME.len()).any(|seen| seen == NAME)
+}
+
+/// Returns the contentInstance for a value that was sent as a form: the text that the client typed. Octets that are no
+/// text keep their type.
+fn typed_value(content_type: &str, bytes: &Bytes) -> Body {
+    match std::str::from_utf8(bytes) {
+        Ok(_) => Body::Representation(readings::instance("text/plain", bytes)),
+        Err(_) => Body::Raw { content_type: content_type.to_owned(), bytes: bytes.clone() },
+    }
+}
+
+/// Returns true if a body at a container is a value, not a document or nothing.
+pub(super) fn is_value(headers: &HeaderMap, bytes: &Bytes) -> bool {
+    match format(headers).or_else(|| typed_format(headers, bytes)) {
+        Some(Format::Xml) => false,
+        Some(Format::Json) => !matches!(JsonKind::of(bytes), JsonKind::Document | JsonKind::Empty),
+        None => !bytes.trim_ascii().is_empty(),
+    }
+}
+
+/// Refuses a body at the readings of a container that was meant for another address, or is none.
+pub(super) fn check_readings(headers: &HeaderMap, bytes: &Bytes) -> Result<(), Refusal> {
+    let is_document = match format(headers).or_else(|| typed_format(headers, bytes)) {
+        Some(Format::Xml) => is_instance(bytes),
+        Some(Format::Json) => JsonKind::of(bytes) == JsonKind::Document,
+        None => false,
+    };
+    if is_document {
+        return Err(Refusal::attribute(
+            "readings",
+            "a document; it goes to contentInstances, and values come alone",
+        ));
+    }
+    if bytes.is_empty() { Err(Refusal::attribute("readings", "missing")) } else { Ok(()) }
+}
+
+/// Rules for decoding a body.
+#[derive(Clone, Copy)]
+pub(super) struct Rules<'a> {
+    pub(super) limits: &'a Limits,
+    /// True if a form is what its client typed: a document, or a text.
+    pub(super) plain_forms: bool,
+}
+
+/// Decodes a body. Other media types are accepted only as content of a new contentInstance.
+pub(super) fn decode(
+    method: &http::Method,
+    path: &Path,
+    headers: &HeaderMap,
+    bytes: &Bytes,
+    Rules { limits, plain_forms }: Rules<'_>,
+) -> Body {
+    let content_type = match headers.get(header::CONTENT_TYPE).map(|value| value.to_str()) {
+        Some(Ok(text)) if !text.trim().is_empty() => text.trim(),
+        None | Some(_) if bytes.is_empty() => return Body::None,
+        _ => return Body::Malformed(Refusal::new(StatusCode::BadRequest, "Content-Type: missing")),
+    };
+    let is_post = method == http::Method::POST;
+    let takes_content = is_post && path.name() == Some("contentInstances");
+    let content_type = if content_type.starts_with(FORM) && (plain_forms || !takes_content) {
+        match document_format(bytes).filter(|_| !takes_content || is_instance(bytes)) {
+            Some(document) => document.media_type(),
+            None if takes_content => return typed_value(content_type, bytes),
+            None => content_type,
+        }
+    } else {
+        content_type
+    };
+    // Node-RED and axios send an empty object for nothing.
+    if is_post && !takes_content && bytes.trim_ascii() == b"{}" {
+        return Body::None;
+    }
+    if Format::from_media_type(content_type).is_some() {
+        return match decode_content(content_type, bytes, limits, Expect::Any) {
+            Body::Malformed(refusal) if is_secured(bytes) => Body::Malformed(Refusal {
+                status: StatusCode::NotImplemented,
+                info: "the body is signed or encrypted (XML security); protect the channel instead"
+                    .to_owned(),
+                ..refusal
+            }),
+            Body::Malformed(_) if takes_content && JsonKind::of(bytes) == JsonKind::Value => {
+                Body::Representation(readings::instance(content_type, bytes))
+            }
+            Body::Malformed(refusal) if takes_content && !is_instance(bytes) => {
+                let info = format!("{}; {AS_VALUE}", refusal.info);
+                Body::Malformed(Refusal { info, ..refusal })
+            }
+            body => body,
+        };
+    }
+    match takes_content {
+        true => Body::Raw { content_type: content_type.to_owned(), bytes: bytes.clone() },
+        false if bytes.is_empty() => Body::None,
+        false => {
+            let info = "Content-Type: neither application/xml nor application/json";
+            Body::Malformed(Refusal::new(StatusCode::UnsupportedMediaType, info))
+        }
+    }
+}
+
+/// True if a body is enveloped by XML security (object security of mId, docs/standard/security.md 5).
+fn is_secured(bytes: &Bytes) -> bool {
+    const NAMESPACES: [&[u8]; 2] =
+        [b"http://www.w3.org/2001/04/xmlenc#", b"http://www.w3.org/2000/09/xmldsig#"];
+    // The envelope is the root element, so its namespace is near the beginning.
+    let head = &bytes[..bytes.len().min(1_024)];
+    NAMESPACES.iter().any(|name| head.windows(name.len()).any(|seen| seen == *name))
+}
+
+/// Returns the method of a POST (docs/standard/bindings.md 2): a notify body notifies, no body or the arguments of a
+/// command alone execute, anything else creates.
+pub(super) fn post(body: &Body) -> Method {
+    const NOTIFICATIONS: [&str; 4] = ["notify", "notifyCollection", "requestNotify", "responseNotify"];
+    let root = |name| tables::struct_def(name).map_or("", |def| def.root_element);
+    match body {
+        Body::None => Method::Execute,
+        Body::Attribute { name, .. } if name == "execReqArgs" => Method::Execute,
+        Body::Message(message) if NOTIFICATIONS.contains(&root(message.name)) => Method::Notify,
+        _ => Method::Create,
+    }
+}
+
+fn refuse(status: StatusCode, info: impl Into<String>) -> Box<ResponsePrimitive> {
+    Box::new(Refusal::new(status, info).into())
+}

@@ -1,0 +1,185 @@
+//! Readings over HTTP: the format of the answer, the answer itself, and what is said to the sender of a batch.
+
+pub(super) use banyan_codec::readings::Format;
+
+use crate::{
+    Response, ResponseBody,
+    accept::Accept,
+    handler::{LineStream, Lines, ListingError, NextLines, SelectedLines},
+    response::{ResponseContext, absolute, set},
+};
+use banyan_codec::readings::{NewBatch, Writer};
+use banyan_model::{
+    Body, Path, Refusal, ResourceType, ResponsePrimitive, StatusCode, readings::MeasuredSpan,
+};
+use banyan_net::percent;
+use bytes::Bytes;
+use futures_util::{Stream, StreamExt, stream};
+use http::{HeaderMap, HeaderValue, header, request::Parts};
+use serde_json::json;
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// Time for the connection to send the cause of an error. Aborting the response discards what is still buffered.
+const CAUSE_SENT_WITHIN: Duration = Duration::from_millis(200);
+
+/// Names of the formats in the query, and their media types in Accept.
+const FORMATS: [(&str, &str, Format); 5] = [
+    ("json", "application/json", Format::Json),
+    ("csv", "text/csv", Format::Csv),
+    ("jsonl", "application/x-ndjson", Format::JsonLines),
+    ("senml", "application/senml+json", Format::SenMl),
+    ("excel", "application/vnd.ms-excel", Format::Excel { has_decimal_comma: false }),
+];
+
+/// Languages of countries that write 21,5, so that Excel expects semicolons between cells there.
+const COMMA_LANGUAGES: &str = "af az be bg bs ca cs da de el es et eu fi fo fr gl hr hu hy id is it ka kk lt lv mk nb nl nn no pl pt \
+     ro ru sk sl sq sr sv tr uk uz vi";
+/// Countries of these languages that write 21.5.
+const POINT_COUNTRIES: &str = "CH LI MX US PR GT HN NI SV PA DO PE";
+
+/// Returns the format that a client asks for by the parameter `format`, else by Accept.
+pub(super) fn format(name: Option<&str>, accept: &Accept, headers: &HeaderMap) -> Result<Format, Refusal> {
+    let format = match name {
+        Some(name) => FORMATS.iter().find(|(known, ..)| *known == name).ok_or_else(|| {
+            let names: Vec<&str> = FORMATS.iter().map(|(name, ..)| *name).collect();
+            Refusal::attribute("format", format_args!("no format; there are {}", names.join(", ")))
+        })?,
+        None => {
+            let media_types = FORMATS.map(|(_, media_type, _)| media_type);
+            let best = accept.choose_type(&media_types).ok_or_else(|| {
+                let info = format!("Accept: none of {}", media_types.join(", "));
+                Refusal::new(StatusCode::NotAcceptable, info)
+            })?;
+            &FORMATS[best]
+        }
+    };
+    Ok(match format.2 {
+        Format::Excel { .. } => Format::Excel { has_decimal_comma: has_decimal_comma(headers) },
+        format => format,
+    })
+}
+
+/// Returns true if the client's first language is one of a country that writes 21,5.
+fn has_decimal_comma(headers: &HeaderMap) -> bool {
+    let languages =
+        headers.get(header::ACCEPT_LANGUAGE).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    let first = languages.split([',', ';']).next().unwrap_or_default().trim();
+    let (language, country) = first.split_once('-').unwrap_or((first, ""));
+    let contains = |list: &str, code: &str| list.split(' ').any(|known| known.eq_ignore_ascii_case(code));
+    contains(COMMA_LANGUAGES, language) && !contains(POINT_COUNTRIES, country)
+}
+
+/// Writes the readings that a client has selected.
+pub(super) fn response(
+    lines: SelectedLines,
+    mut writer: Writer,
+    container: &Path,
+    head: &Parts,
+    context: &ResponseContext,
+) -> Response {
+    let SelectedLines { first, rest, next } = lines;
+    let format = writer.format();
+    let mut beginning = writer.begin();
+    for part in &first {
+        beginning.extend(write(&mut writer, part));
+    }
+    let body = match rest {
+        None => {
+            beginning.extend(writer.end());
+            Bytes::from(beginning).into()
+        }
+        Some(lines) => ResponseBody::stream(beginning.into(), document(lines, writer)),
+    };
+    let mut response = Response::new(body);
+    let headers = response.headers_mut();
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(format.media_type()));
+    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("private, no-cache"));
+    headers.insert(header::VARY, HeaderValue::from_static("accept"));
+    // Names and texts can come from anybody: a browser must not guess that they are a document.
+    headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    if let Format::Excel { .. } = format {
+        headers.insert(header::VARY, HeaderValue::from_static("accept, accept-language"));
+        let name = container.name().map(percent::encode).unwrap_or_default();
+        set(headers, header::CONTENT_DISPOSITION, format!("attachment; filename*=UTF-8''{name}.csv"));
+    }
+    if let Some(next) = next {
+        let address =
+            format!("{}?{}", head.uri.path(), next_query(head.uri.query().unwrap_or_default(), next));
+        set(headers, header::LINK, format!("<{}>; rel=\"next\"", absolute(&address, context)));
+    }
+    response
+}
+
+/// The part of a document that is not written yet.
+enum Rest {
+    Lines(LineStream, Writer),
+    Failed(ListingError),
+}
+
+/// Writes the rest of a document as its lines come. After an error the last line is `{"error":"..."}` in every format, and the
+/// response is aborted, so that no client takes it for complete.
+fn document(lines: LineStream, writer: Writer) -> impl Stream<Item = Result<Bytes, ListingError>> {
+    stream::unfold(Some(Rest::Lines(lines, writer)), |rest| async {
+        let (mut lines, mut writer) = match rest? {
+            Rest::Lines(lines, writer) => (lines, writer),
+            Rest::Failed(error) => {
+                sleep(CAUSE_SENT_WITHIN).await;
+                return Some((Err(error), None));
+            }
+        };
+        Some(match lines.next().await {
+            Some(Ok(part)) => (Ok(write(&mut writer, &part).into()), Some(Rest::Lines(lines, writer))),
+            Some(Err(error)) => {
+                let line_end =
+                    if matches!(writer.format(), Format::Json | Format::SenMl) { "\n" } else { "" };
+                let line = format!("{line_end}{}\n", json!({ "error": error.0 }));
+                (Ok(line.into()), Some(Rest::Failed(error)))
+            }
+            None => (Ok(Bytes::from_static(writer.end())), None),
+        })
+    })
+}
+
+fn write(writer: &mut Writer, lines: &Lines) -> Vec<u8> {
+    match lines {
+        Lines::Readings(readings) => writer.readings(readings),
+        Lines::Summaries(summaries) => writer.summaries(summaries),
+    }
+}
+
+/// Returns the query with another beginning. The rest of it stays as the client wrote it.
+fn next_query(query: &str, next: NextLines) -> String {
+    const CHANGED: [&str; 4] = ["since", "until", "newest", "skip"];
+    let name = |pair: &&str| pair.split('=').next().unwrap_or_default().to_owned();
+    let kept = query.split('&').filter(|pair| !pair.is_empty() && !CHANGED.contains(&name(pair).as_str()));
+    let NextLines { since, until, newest, skip } = next;
+    let changed = [
+        ("since", since.map(|time| time.to_string())),
+        ("until", until.map(|time| time.to_string())),
+        ("newest", newest.map(|number| number.to_string())),
+        ("skip", (skip > 0).then(|| skip.to_string())),
+    ];
+    let changed = changed.into_iter().filter_map(|(name, value)| Some(format!("{name}={}", value?)));
+    kept.map(str::to_owned).chain(changed).collect::<Vec<_>>().join("&")
+}
+
+/// Adds to the answer for a batch what was found in it. Other answers stay as they are.
+pub(super) fn receipt(answer: ResponsePrimitive, batch: &NewBatch) -> ResponsePrimitive {
+    let Body::Representation(instance) = &answer.body else { return answer };
+    if instance.resource_type != ResourceType::ContentInstance {
+        return answer;
+    }
+    let span = batch.span.or_else(|| instance.datetime("creationTime").map(MeasuredSpan::at));
+    let mut receipt = json!({ "address": answer.resource_uri, "readings": batch.count });
+    if let Some(span) = span.filter(|_| batch.count > 0) {
+        receipt["first"] = span.first.to_string().into();
+        receipt["last"] = span.last.to_string().into();
+    }
+    ResponsePrimitive {
+        body: Body::Raw { content_type: "application/json".to_owned(), bytes: format!("{receipt}\n").into() },
+        etag: None,
+        last_modified: None,
+        ..answer
+    }
+}

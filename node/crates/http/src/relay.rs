@@ -1,0 +1,172 @@
+//! Passes requests on to the application or SCL that they are for, and returns its answer
+//! (docs/standard/procedures.md 12, 13). The requestingEntity stays the same (docs/standard/sources.md D-21); this SCL
+//! adds itself to `Via`.
+
+use crate::{
+    Client, Response, SendError,
+    channel_message::{OutgoingChannelRequest, request_notify},
+    events, names,
+    outgoing::Caller,
+    request::target,
+    response::{challenge, sandbox},
+};
+use banyan_model::{Method, Path, Refusal, StatusCode, value::Struct};
+use bytes::Bytes;
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Uri, header, request::Parts};
+use std::{sync::Arc, time::Duration};
+use tokio::sync::Semaphore;
+
+/// Passes requests on.
+#[derive(Clone, Debug)]
+pub struct Relay {
+    /// Sends the requests.
+    pub client: Client,
+    /// Identity of this SCL in the requests.
+    pub caller: Caller,
+    /// Time limit for an answer.
+    pub timeout: Duration,
+    /// Limits the number of requests under way; further ones are answered with SERVICE_UNAVAILABLE.
+    pub room: Arc<Semaphore>,
+}
+
+/// Next hop of a request.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Hop {
+    /// Absolute URI to call, without a query.
+    pub uri: String,
+    /// Authority for the Host header, if it differs from that of `uri` (a point of contact).
+    pub host: Option<String>,
+    /// The communicationChannel through which the request travels to `uri`, if its SCL cannot be called.
+    pub channel: Option<Path>,
+}
+
+/// A request that may be passed on.
+pub(super) struct RelayRequest<'a> {
+    pub(super) head: &'a Parts,
+    pub(super) bytes: Bytes,
+    pub(super) entity: &'a str,
+    pub(super) via: &'a [String],
+}
+
+/// Request headers that matter to the final recipient.
+const ONWARD: [HeaderName; 12] = [
+    header::CONTENT_TYPE,
+    header::ACCEPT,
+    header::IF_MATCH,
+    header::IF_NONE_MATCH,
+    header::IF_MODIFIED_SINCE,
+    header::IF_UNMODIFIED_SINCE,
+    names::CORRELATION_ID,
+    names::CONTACT_URI,
+    names::RCAT,
+    names::TRPDT,
+    names::GROUP_REQUEST,
+    header::ACCEPT_CHARSET,
+];
+
+/// Response headers that matter to the requester.
+const BACK: [HeaderName; 11] = [
+    header::CONTENT_TYPE,
+    header::CONTENT_ENCODING,
+    header::CONTENT_LANGUAGE,
+    header::CONTENT_DISPOSITION,
+    header::VARY,
+    header::WWW_AUTHENTICATE,
+    header::LOCATION,
+    header::ETAG,
+    header::LAST_MODIFIED,
+    header::ALLOW,
+    header::RETRY_AFTER,
+];
+
+impl Relay {
+    /// Passes a request on and returns the unchanged answer; BAD_GATEWAY if there was none, GATEWAY_TIMEOUT if it was
+    /// not in time. `alternatives`: see [`Client::send_to_any`].
+    pub(super) async fn pass_on(
+        &self,
+        hop: &Hop,
+        alternatives: &[String],
+        original: RelayRequest<'_>,
+    ) -> Result<Response, Refusal> {
+        let Ok(_permit) = self.room.try_acquire() else {
+            return Err(Refusal::new(StatusCode::ServiceUnavailable, "too many requests are passed on"));
+        };
+        let request = self.request(hop, original)?;
+        let answer =
+            self.client.send_to_any(request, alternatives, self.timeout).await.map_err(|failure| {
+                let status = match &failure {
+                    SendError::Timeout { .. } => StatusCode::GatewayTimeout,
+                    _ => StatusCode::BadGateway,
+                };
+                Refusal::new(status, failure.to_string())
+            })?;
+        Ok(response_for_requester(answer))
+    }
+
+    /// Returns the requestNotify for a request that travels through a channel. `answer_at` is the path to which the
+    /// answer is posted.
+    pub(super) fn channel_request(
+        &self,
+        hop: &Hop,
+        method: Method,
+        original: RelayRequest<'_>,
+        answer_at: &str,
+        correlation_id: &str,
+    ) -> Result<Struct, Refusal> {
+        request_notify(OutgoingChannelRequest {
+            method,
+            target: &hop.uri,
+            query: original.head.uri.query().unwrap_or_default(),
+            requesting_entity: &self.caller.absolute(original.entity),
+            headers: &original.head.headers,
+            bytes: original.bytes,
+            contact: &self.caller.absolute(answer_at),
+            correlation_id,
+        })
+    }
+
+    fn request(&self, hop: &Hop, original: RelayRequest<'_>) -> Result<Request<Bytes>, Refusal> {
+        let impossible =
+            |why: &dyn std::fmt::Display| Refusal::new(StatusCode::BadGateway, format!("{}: {why}", hop.uri));
+        let uri = match target::without_target_id(original.head.uri.query().unwrap_or_default()) {
+            query if query.is_empty() => hop.uri.clone(),
+            query => format!("{}?{query}", hop.uri),
+        };
+        let mut request = Request::new(original.bytes);
+        *request.method_mut() = original.head.method.clone();
+        *request.uri_mut() = uri.parse::<Uri>().map_err(|error| impossible(&error))?;
+        copy(&ONWARD, &original.head.headers, request.headers_mut());
+        events::refuse(request.headers_mut());
+        // Some servers wait for a body, or refuse, if a POST does not declare that it has none.
+        if request.body().is_empty() && matches!(*request.method(), http::Method::POST | http::Method::PUT) {
+            request.headers_mut().insert(header::CONTENT_LENGTH, HeaderValue::from_static("0"));
+        }
+        self.caller.introduce(original.entity, original.via, request.headers_mut())?;
+        if let Some(host) = &hop.host {
+            let host = HeaderValue::from_str(host).map_err(|error| impossible(&error))?;
+            request.headers_mut().insert(header::HOST, host);
+        }
+        Ok(request)
+    }
+}
+
+/// Returns an answer in the form for the requester.
+pub(super) fn response_for_requester(answer: http::Response<Bytes>) -> Response {
+    let (head, bytes) = answer.into_parts();
+    let mut response = Response::new(bytes.into());
+    *response.status_mut() = head.status;
+    copy(&BACK, &head.headers, response.headers_mut());
+    sandbox(response.headers_mut());
+    if head.status == http::StatusCode::UNAUTHORIZED && !head.headers.contains_key(header::WWW_AUTHENTICATE) {
+        challenge(None, response.headers_mut());
+    }
+    response
+}
+
+fn copy(names: &[HeaderName], from: &HeaderMap, to: &mut HeaderMap) {
+    for name in names {
+        for value in from.get_all(name) {
+            to.append(name.clone(), value.clone());
+        }
+    }
+}

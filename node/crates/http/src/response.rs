@@ -1,0 +1,349 @@
+//! Writes an answer: status line, headers, body (docs/standard/bindings.md 3.1 and 4).
+
+use crate::{
+    Response, ResponseBody, accept::Accept, handler::Pages, intake, names, request::conditions::http_date,
+};
+use banyan_codec::{
+    Edition, Format, OpenDocument, ResponseNotify, Style, encode_body, entity_tag, error_info,
+};
+use banyan_model::{Body, Method, ResponsePrimitive, StatusCode, Value, value::Struct};
+use bytes::Bytes;
+use http::{HeaderMap, HeaderName, HeaderValue, Request, header};
+
+/// Statuses of members that carried out a request to their group.
+const CARRIED_OUT: [&str; 4] = ["STATUS_OK", "STATUS_CREATED", "STATUS_ACCEPTED", "STATUS_NOT_MODIFIED"];
+
+/// Retry-After of a 503 that does not say when to try again, in milliseconds.
+const RETRY_AFTER_MS: u32 = 1_000;
+
+/// The reason of an error, for protocols that have no room for its errorInfo.
+#[derive(Clone)]
+pub struct ErrorText(pub String);
+
+/// Properties of the request that affect its answer.
+pub(super) struct ResponseContext {
+    /// The negotiated format, or the default where none is acceptable.
+    pub(super) format: Format,
+    pub(super) edition: Edition,
+    /// True if `format` is acceptable.
+    pub(super) is_acceptable: bool,
+    pub(super) accept: Accept,
+    /// True if the client used TLS, to the edge or to a proxy in front of it.
+    pub(super) is_secure: bool,
+    /// Authority that the client used.
+    pub(super) authority: Option<String>,
+    /// Value of WWW-Authenticate for a client that has not proved who it is.
+    pub(super) challenge: Option<&'static str>,
+    /// True if the client exceeded a rate limit: 429, for which the standard has no status code.
+    pub(super) is_over_rate: bool,
+    /// True if the path leads to raw content, which has one representation.
+    pub(super) is_content: bool,
+    /// True for a GET, whose answer a cache might keep.
+    pub(super) is_retrieve: bool,
+    /// True if a browser may render the response as a page.
+    pub(super) is_navigation: bool,
+}
+
+impl ResponseContext {
+    /// Returns the context for a request's method and its headers Accept and Content-Type.
+    pub(super) fn new(method: &http::Method, headers: &HeaderMap) -> ResponseContext {
+        let accept = Accept::read(headers);
+        let preferred = intake::format(headers).unwrap_or(Format::Xml);
+        let acceptable = accept.choose(preferred);
+        ResponseContext {
+            format: acceptable.unwrap_or(preferred),
+            edition: Edition::default(),
+            is_acceptable: acceptable.is_some(),
+            accept,
+            is_secure: false,
+            authority: None,
+            challenge: None,
+            is_over_rate: false,
+            is_content: false,
+            is_retrieve: matches!(*method, http::Method::GET | http::Method::HEAD),
+            is_navigation: headers
+                .get(header::ACCEPT)
+                .is_some_and(|accept| accept.as_bytes().starts_with(b"text/html")),
+        }
+    }
+}
+
+impl ResponseContext {
+    /// Answers whoever accepts everything in JSON, not in XML.
+    pub(super) fn prefer_json(&mut self) {
+        self.format = self.accept.choose(Format::Json).unwrap_or(Format::Json);
+    }
+}
+
+/// Returns the refusal of a request that no [`crate::Binding`] can answer yet. Its errorInfo has the format that the
+/// request accepts.
+pub fn refusal<B>(request: &Request<B>, refusal: impl Into<ResponsePrimitive>) -> Response {
+    write(refusal.into(), None, &ResponseContext::new(request.method(), request.headers()))
+}
+
+/// Returns the HTTP status of a status code (docs/standard/bindings.md 4).
+pub fn http_status(status: StatusCode) -> http::StatusCode {
+    match status {
+        StatusCode::Ok => http::StatusCode::OK,
+        StatusCode::Created => http::StatusCode::CREATED,
+        StatusCode::Accepted => http::StatusCode::ACCEPTED,
+        StatusCode::NotModified => http::StatusCode::NOT_MODIFIED,
+        StatusCode::BadRequest => http::StatusCode::BAD_REQUEST,
+        // Unexpected but correct: PERMISSION_DENIED is 401 and FORBIDDEN 403.
+        StatusCode::PermissionDenied => http::StatusCode::UNAUTHORIZED,
+        StatusCode::RequestingEntityMissing => http::StatusCode::PAYMENT_REQUIRED,
+        StatusCode::Forbidden => http::StatusCode::FORBIDDEN,
+        // EXPIRED is never a response of its own (docs/standard/bindings.md 4).
+        StatusCode::NotFound | StatusCode::Expired => http::StatusCode::NOT_FOUND,
+        StatusCode::MethodNotAllowed => http::StatusCode::METHOD_NOT_ALLOWED,
+        StatusCode::NotAcceptable => http::StatusCode::NOT_ACCEPTABLE,
+        StatusCode::RequestTimeout => http::StatusCode::REQUEST_TIMEOUT,
+        StatusCode::Conflict => http::StatusCode::CONFLICT,
+        StatusCode::Deleted => http::StatusCode::GONE,
+        StatusCode::PreconditionFailed => http::StatusCode::PRECONDITION_FAILED,
+        StatusCode::PayloadTooLarge => http::StatusCode::PAYLOAD_TOO_LARGE,
+        StatusCode::UnsupportedMediaType => http::StatusCode::UNSUPPORTED_MEDIA_TYPE,
+        StatusCode::InternalServerError => http::StatusCode::INTERNAL_SERVER_ERROR,
+        StatusCode::NotImplemented => http::StatusCode::NOT_IMPLEMENTED,
+        StatusCode::BadGateway => http::StatusCode::BAD_GATEWAY,
+        StatusCode::ServiceUnavailable => http::StatusCode::SERVICE_UNAVAILABLE,
+        StatusCode::GatewayTimeout => http::StatusCode::GATEWAY_TIMEOUT,
+    }
+}
+
+/// Writes an answer; `rest` has the remaining pages of its lists.
+pub(super) fn write(answer: ResponsePrimitive, rest: Option<Pages>, context: &ResponseContext) -> Response {
+    let answer = match unacceptable(&answer, context) {
+        Some(refused) => refused,
+        None => answer,
+    };
+    let style = Style { format: context.format, edition: context.edition };
+    let pages = rest.filter(|_| answer.status == StatusCode::Ok && answer.next.is_some());
+    let listing = pages.and_then(|pages| Some((OpenDocument::begin(style, &answer.body)?, pages)));
+    let body = match listing {
+        Some(((document, first), pages)) => {
+            let content_type = HeaderValue::from_static(style.format.media_type());
+            Some((content_type, ResponseBody::listing(first, document, pages)))
+        }
+        None => document(&answer, style).map(|(content_type, bytes)| (content_type, bytes.into())),
+    };
+    let status = match (answer.status, &body) {
+        (StatusCode::Ok, None) => http::StatusCode::NO_CONTENT,
+        (StatusCode::ServiceUnavailable, _) if context.is_over_rate => http::StatusCode::TOO_MANY_REQUESTS,
+        (status, _) => http_status(status),
+    };
+    let mut response = Response::default();
+    *response.status_mut() = status;
+    headers(&answer, context, status, response.headers_mut());
+    if let Some((content_type, body)) = body {
+        response.headers_mut().insert(header::CONTENT_TYPE, content_type);
+        *response.body_mut() = body;
+    }
+    if !answer.info.is_empty() {
+        response.extensions_mut().insert(ErrorText(answer.info));
+    }
+    response
+}
+
+/// Returns an answer in the form for the contact of an asynchronous request (docs/standard/bindings.md 7). `public_uri`
+/// precedes local addresses.
+pub fn response_notify(
+    style: impl Into<Style>,
+    public_uri: &str,
+    answer: &ResponsePrimitive,
+) -> ResponseNotify {
+    let text = |(content_type, bytes): (HeaderValue, Bytes)| {
+        let content_type = content_type.to_str().unwrap_or("application/octet-stream").to_owned();
+        (content_type, bytes)
+    };
+    let absolute =
+        |uri: &String| if uri.starts_with('/') { format!("{public_uri}{uri}") } else { uri.clone() };
+    ResponseNotify {
+        status: answer.status,
+        body: document(answer, style.into()).map(text),
+        location: answer.resource_uri.as_ref().map(absolute),
+        etag: answer.etag.as_ref().map(|etag| format!("\"{etag}\"")),
+        last_modified: answer.last_modified.and_then(http_date),
+    }
+}
+
+/// Refuses an answer to a GET whose media type is not acceptable. Content can be checked only here, when its type is
+/// known; so can a document that was let through because its path looked like content. Completed writes are not
+/// refused.
+fn unacceptable(answer: &ResponsePrimitive, context: &ResponseContext) -> Option<ResponsePrimitive> {
+    if !context.is_retrieve {
+        return None;
+    }
+    let info = match &answer.body {
+        Body::Raw { content_type, .. } if !context.accept.allows(content_type) => {
+            format!("Accept: the content is {content_type}")
+        }
+        Body::Representation(_) | Body::Attribute { .. } | Body::Message(_)
+            if !context.is_acceptable && answer.status == StatusCode::Ok =>
+        {
+            "Accept: neither application/xml nor application/json".to_owned()
+        }
+        _ => return None,
+    };
+    Some(ResponsePrimitive { info, ..ResponsePrimitive::status(StatusCode::NotAcceptable) })
+}
+
+/// Returns the body with its Content-Type: the resource, the content, or an errorInfo for errors.
+fn document(answer: &ResponsePrimitive, style: Style) -> Option<(HeaderValue, Bytes)> {
+    let ours = || HeaderValue::from_static(style.format.media_type());
+    if let Body::Raw { content_type, bytes } = &answer.body {
+        let stored = HeaderValue::from_str(content_type);
+        // A stored type may be no valid header value, if it was written by XML.
+        let content_type = stored.unwrap_or(HeaderValue::from_static("application/octet-stream"));
+        return Some((content_type, bytes.clone()));
+    }
+    if let Some(bytes) = encode_body(style, &answer.body) {
+        return Some((ours(), bytes));
+    }
+    match answer.status {
+        StatusCode::Ok | StatusCode::Created | StatusCode::Accepted | StatusCode::NotModified => None,
+        status => Some((ours(), error_info(style, status, &answer.info))),
+    }
+}
+
+fn headers(
+    answer: &ResponsePrimitive,
+    context: &ResponseContext,
+    status: http::StatusCode,
+    headers: &mut HeaderMap,
+) {
+    if let Some(uri) = &answer.resource_uri {
+        set(headers, header::LOCATION, absolute(uri, context));
+    }
+    if let Some(etag) = &answer.etag {
+        let is_raw = context.is_content || matches!(answer.body, Body::Raw { .. });
+        set(headers, header::ETAG, entity_tag(etag, (!is_raw).then_some(context.format)));
+    }
+    if let Some(date) = answer.last_modified.and_then(http_date) {
+        set(headers, header::LAST_MODIFIED, date);
+    }
+    if let Some(failed) = failed_members(&answer.body) {
+        set(headers, names::MEMBERS_FAILED, failed);
+    }
+    if status == http::StatusCode::METHOD_NOT_ALLOWED {
+        set(headers, header::ALLOW, allow(&answer.allow));
+    }
+    let is_unavailable = status == http::StatusCode::SERVICE_UNAVAILABLE;
+    if let Some(millis) = answer.retry_after_ms.or(is_unavailable.then_some(RETRY_AFTER_MS)) {
+        set(headers, header::RETRY_AFTER, millis.div_ceil(1000).max(1).to_string());
+    }
+    if status == http::StatusCode::UNAUTHORIZED {
+        challenge(context.challenge, headers);
+    }
+    // The format of the answer depends on Accept, and so does its refusal.
+    headers.insert(header::VARY, HeaderValue::from_static("accept"));
+    if context.is_retrieve {
+        // The answer depends on `From`, which a shared cache does not consider.
+        headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("private, no-cache"));
+    }
+    // An XML document can have stored elements of any namespace, including XHTML's `script`.
+    if matches!(answer.body, Body::Raw { .. }) || context.is_navigation {
+        sandbox(headers);
+    }
+}
+
+/// Keeps a browser from running a body that a client has supplied with the origin of this edge, and from guessing its type.
+pub(super) fn sandbox(headers: &mut HeaderMap) {
+    headers.insert(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox"));
+    headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+}
+
+/// Returns how many members of a group did not carry out a request, if any: `1/2`.
+fn failed_members(body: &Body) -> Option<String> {
+    let Body::Message(Struct { name: "MembersContentResponses", fields: members }) = body else {
+        return None;
+    };
+    let is_failed = |(_, member): &&(&str, Value)| {
+        let Value::Struct(member) = member else { return false };
+        let status = member.fields.iter().find(|(name, _)| *name == "statusCode");
+        !matches!(status, Some((_, Value::Text(status))) if CARRIED_OUT.contains(&status.as_str()))
+    };
+    let failed = members.iter().filter(is_failed).count();
+    (failed > 0).then(|| format!("{failed}/{}", members.len()))
+}
+
+/// Adds the challenge that a 401 must have (RFC 9110 15.5.2): some clients fail without one and do not show the status.
+/// The second one is for clients that have signed in and may not do this. It asks for nothing that could be typed, so
+/// neither browsers nor people sign in again in vain.
+pub(super) fn challenge(missing_proof: Option<&'static str>, headers: &mut HeaderMap) {
+    let Some(first) = missing_proof else {
+        let refused = "Bearer realm=\"m2m\", error=\"insufficient_scope\"";
+        headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static(refused));
+        return;
+    };
+    // In lines of their own, since many clients read only the first challenge of a line.
+    headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static(first));
+    headers.append(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer realm=\"m2m\""));
+}
+
+/// Returns the address in the form that the client would write.
+pub(super) fn absolute(uri: &str, context: &ResponseContext) -> String {
+    match &context.authority {
+        Some(authority) if uri.starts_with('/') => {
+            let scheme = if context.is_secure { "https" } else { "http" };
+            format!("{scheme}://{authority}{uri}")
+        }
+        _ => uri.to_owned(),
+    }
+}
+
+/// Returns the verbs of methods, each once.
+fn allow(methods: &[Method]) -> String {
+    let mut verbs: Vec<&str> = Vec::new();
+    for method in methods {
+        let verb = match method {
+            Method::Retrieve => "GET",
+            Method::Create | Method::Execute | Method::Notify => "POST",
+            Method::Update => "PUT",
+            Method::Delete => "DELETE",
+        };
+        if !verbs.contains(&verb) {
+            verbs.push(verb);
+        }
+    }
+    verbs.join(", ")
+}
+
+/// Sets a header made from stored text. An invalid value is left out, so that the answer does not fail.
+pub(super) fn set(headers: &mut HeaderMap, name: HeaderName, value: String) {
+    match HeaderValue::try_from(value) {
+        Ok(value) => {
+            headers.insert(name, value);
+        }
+        Err(failure) => tracing::warn!(%name, %failure, "a header value could not be written"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refusal_has_the_format_that_the_request_accepts() {
+        for (accept, media_type, beginning) in [
+            ("application/json", "application/json", "{"),
+            ("application/xml", "application/xml", "<"),
+            ("text/html, */*;q=0.8", "application/xml", "<"),
+            ("image/png", "application/xml", "<"),
+        ] {
+            let request = Request::get("/m2m").header(header::ACCEPT, accept).body(()).unwrap();
+            let response = refusal(
+                &request,
+                ResponsePrimitive {
+                    info: "not yet".to_owned(),
+                    ..ResponsePrimitive::status(StatusCode::ServiceUnavailable)
+                },
+            );
+            assert_eq!(response.status(), 503);
+            assert_eq!(response.headers()[header::CONTENT_TYPE], media_type, "{accept}");
+            assert_eq!(response.headers()[header::RETRY_AFTER], "1");
+            let body = String::from_utf8_lossy(response.body().beginning());
+            assert!(body.starts_with(beginning) && body.contains("not yet"), "{accept}: {body}");
+        }
+    }
+}

@@ -1,0 +1,325 @@
+//! HTTP server: connections, their limits and their end. The [`Service`] interprets the requests.
+//!
+//! The [`Acceptor`] limits the connections of each source. One watch for each connection limits every way of holding it
+//! idle; the [`Guard`] limits slow headers and answers that are not read. Bodies have a deadline and a minimum rate of
+//! their own ([`crate::Config::body_timeout`]).
+
+use crate::{
+    Response,
+    activity::{Activity, OpenRequest},
+    guard::{Guard, SlowPeerLimits},
+    misdirected,
+};
+use banyan_net::{
+    Acceptor, HalfOpen, NewConnection, Peer, RefusalCounters,
+    channel::{Channel, Plain, Stream},
+    session::Session,
+};
+use http::{HeaderValue, Request, Version, header};
+use hyper::body::Incoming;
+use hyper_util::{
+    rt::{TokioExecutor, TokioIo, TokioTimer},
+    server::conn::auto,
+};
+use std::{convert::Infallible, pin::pin, sync::Arc, time::Duration};
+use tokio::{
+    net::TcpListener,
+    sync::watch,
+    time::{Instant, sleep, sleep_until, timeout},
+};
+use tracing::debug;
+
+/// Answers HTTP requests.
+pub trait Service: Send + Sync + 'static {
+    /// Answers one request. Must return: the server waits for it when it stops.
+    fn call(&self, request: Request<Incoming>, peer: &Peer) -> impl Future<Output = Response> + Send;
+}
+
+impl<S: Service> Service for Arc<S> {
+    fn call(&self, request: Request<Incoming>, peer: &Peer) -> impl Future<Output = Response> + Send {
+        S::call(self, request, peer)
+    }
+}
+
+/// Limits of a listener.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ServerConfig {
+    /// Limit of simultaneous connections; further ones wait in the kernel's backlog. Default 10,000.
+    pub connections_max: usize,
+    /// Limit for a request's line and headers in octets, at least 8,192; beyond it the answer is 431. Default 16 KiB.
+    pub header_bytes_max: usize,
+    /// Limit of simultaneous requests on one HTTP/2 connection. Default 128.
+    pub streams_max: u32,
+    /// Time limit for the TLS handshake. Default 10 s.
+    pub handshake_timeout: Duration,
+    /// Time limit for a header, from the first octet of its request (for the first request: from the handshake).
+    /// Default 10 s.
+    pub header_timeout: Duration,
+    /// Limit of simultaneous connections of one source (IPv4 address, IPv6 /64); further ones are reset. Default 5,000;
+    /// 0 disables it.
+    pub source_connections_max: usize,
+    /// Limit of connections of one source whose handshake or first header is not complete. Default 1,024; 0 disables
+    /// it.
+    pub source_half_open_max: usize,
+    /// Limit of handshakes per second of one network (IPv4 /24, IPv6 /64), with twice as many at once. Default 1,000; 0
+    /// disables it.
+    pub handshakes_per_second: u32,
+    /// Minimum rate in octets per second at which a peer must read an answer that was blocked for 60 s. Default 100; 0
+    /// disables it.
+    pub answer_rate_min: u64,
+    /// Time limit from the last answer (or the start) to the next request; ends idle keep-alive connections. Default 60
+    /// s.
+    pub idle_timeout: Duration,
+    /// Time for which a stopping server still answers on existing connections. Each answer announces that it is the
+    /// last, so that a busy client does not find its connection closed under the next request. Default 0.
+    pub last_answers: Duration,
+    /// Time limit for requests in flight when the server stops. Default 10 s.
+    pub drain_timeout: Duration,
+}
+
+impl Default for ServerConfig {
+    fn default() -> ServerConfig {
+        ServerConfig {
+            connections_max: 10_000,
+            header_bytes_max: 16 << 10,
+            streams_max: 128,
+            handshake_timeout: Duration::from_secs(10),
+            header_timeout: Duration::from_secs(10),
+            source_connections_max: 5_000,
+            source_half_open_max: 1_024,
+            handshakes_per_second: 1_000,
+            answer_rate_min: 100,
+            idle_timeout: Duration::from_secs(60),
+            last_answers: Duration::ZERO,
+            drain_timeout: Duration::from_secs(10),
+        }
+    }
+}
+
+impl ServerConfig {
+    /// Returns the limits for an operator's listener: it has few clients, and others must not use up the process's file
+    /// descriptors.
+    pub fn for_operators() -> ServerConfig {
+        ServerConfig { connections_max: 256, source_connections_max: 64, ..ServerConfig::default() }
+    }
+}
+
+/// An HTTP/1.1 and HTTP/2 server.
+#[derive(Clone, Debug)]
+pub struct Server {
+    /// Its limits.
+    pub config: ServerConfig,
+    /// Channel that secures the connections. Default: plain TCP.
+    pub channel: Arc<dyn Channel>,
+    /// Counts what the limits refuse.
+    pub refused: Arc<RefusalCounters>,
+}
+
+impl Default for Server {
+    fn default() -> Server {
+        Server { config: ServerConfig::default(), channel: Arc::new(Plain), refused: Arc::default() }
+    }
+}
+
+/// Time for which an answer may be blocked before the minimum rate applies.
+const ANSWER_GRACE: Duration = Duration::from_secs(60);
+
+/// Timeout for the acknowledgement of sent data, in milliseconds. It also ends a connection whose receive window stays
+/// closed, so it is longer than [`ANSWER_GRACE`].
+#[cfg(target_os = "linux")]
+const UNACKNOWLEDGED_MS_MAX: u32 = 120_000;
+
+/// Limits of streams that an HTTP/2 client opens and resets before they are handled, and of errors that make the server
+/// reset a stream; beyond either the connection ends (CVE-2023-44487, CVE-2025-8671).
+const PENDING_RESETS_MAX: usize = 20;
+const ERROR_RESETS_MAX: usize = 256;
+
+/// Time after which a closing connection with nothing in flight is dropped.
+const LINGER: Duration = Duration::from_secs(5);
+
+impl Server {
+    /// Serves until `stop` resolves, then finishes the requests in flight and returns.
+    pub async fn serve<S: Service>(self, listener: TcpListener, service: S, stop: impl Future<Output = ()>) {
+        let acceptor = self.acceptor();
+        let (stopping, stopped) = watch::channel(false);
+        let shared = Arc::new(ServerState { builder: self.builder(), server: self, service, stopped });
+        let tell_connections = || {
+            stopping.send_replace(true);
+        };
+        let run = |new: NewConnection| {
+            let shared = Arc::clone(&shared);
+            async move { connection(&shared, new).await }
+        };
+        acceptor.serve(listener, stop, tell_connections, run).await;
+    }
+
+    fn acceptor(&self) -> Acceptor {
+        let config = &self.config;
+        let shakes_hands = self.channel.shakes_hands();
+        Acceptor {
+            connections_max: config.connections_max,
+            source_connections_max: config.source_connections_max,
+            source_half_open_max: config.source_half_open_max,
+            handshakes_per_second: if shakes_hands { config.handshakes_per_second } else { 0 },
+            drain_timeout: config.drain_timeout,
+            refused: Arc::clone(&self.refused),
+        }
+    }
+
+    fn builder(&self) -> auto::Builder<TokioExecutor> {
+        let config = &self.config;
+        let header_list_max = u32::try_from(config.header_bytes_max).unwrap_or(u32::MAX);
+        let mut builder = auto::Builder::new(TokioExecutor::new());
+        builder
+            .http1()
+            .timer(TokioTimer::new())
+            // Small clients look for `Content-Length` in this spelling only.
+            .title_case_headers(true)
+            .header_read_timeout(config.idle_timeout)
+            // hyper rejects values below its own minimum.
+            .max_buf_size(config.header_bytes_max.max(8_192));
+        builder
+            .http2()
+            .timer(TokioTimer::new())
+            .max_concurrent_streams(config.streams_max)
+            .max_header_list_size(header_list_max)
+            .max_pending_accept_reset_streams(PENDING_RESETS_MAX)
+            .max_local_error_reset_streams(ERROR_RESETS_MAX)
+            .keep_alive_interval(config.idle_timeout)
+            .keep_alive_timeout(config.handshake_timeout);
+        builder
+    }
+}
+
+struct ServerState<S> {
+    server: Server,
+    builder: auto::Builder<TokioExecutor>,
+    service: S,
+    stopped: watch::Receiver<bool>,
+}
+
+async fn connection<S: Service>(shared: &Arc<ServerState<S>>, new: NewConnection) {
+    let NewConnection { mut socket, address, half_open } = new;
+    if shared.server.config.answer_rate_min > 0 {
+        limit_retransmission(&socket);
+    }
+    let activity = Arc::new(Activity::new(socket.local_addr().ok()));
+    let channel = &shared.server.channel;
+    let handshake = async {
+        if channel.shakes_hands() {
+            misdirected::refuse(&mut socket).await?;
+        }
+        channel.accept(socket, address).await
+    };
+    match timeout(shared.server.config.handshake_timeout, handshake).await {
+        Ok(Ok((stream, peer))) => {
+            let config = &shared.server.config;
+            let limits = SlowPeerLimits {
+                header_timeout: config.header_timeout,
+                answer_grace: ANSWER_GRACE,
+                answer_rate_min: config.answer_rate_min,
+            };
+            let guard = Guard::new(stream, limits, half_open, Arc::clone(&activity));
+            exchange(shared, guard, activity, peer).await;
+        }
+        Ok(Err(failure)) => debug!(%address, %failure, "handshake failed"),
+        Err(_) => debug!(%address, "handshake took too long"),
+    }
+}
+
+/// Runs one connection until the peer, idleness or the server's stop ends it.
+async fn exchange<S: Service>(
+    shared: &Arc<ServerState<S>>,
+    stream: Guard<Box<dyn Stream>, HalfOpen>,
+    activity: Arc<Activity>,
+    peer: Peer,
+) {
+    let peer = Arc::new(peer);
+    let service = hyper::service::service_fn({
+        let shared = Arc::clone(shared);
+        let activity = Arc::clone(&activity);
+        let peer = Arc::clone(&peer);
+        move |request| {
+            let shared = Arc::clone(&shared);
+            let peer = Arc::clone(&peer);
+            let mut open_request = OpenRequest::begin(&activity);
+            let activity = Arc::clone(&activity);
+            async move {
+                // HTTP/2 announces the end by a frame.
+                let can_announce_end = request.version() < Version::HTTP_2;
+                let mut response = activity.scope(shared.service.call(request, &peer)).await;
+                open_request.end_handling();
+                if can_announce_end && (open_request.is_last() || *shared.stopped.borrow()) {
+                    response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+                }
+                response.body_mut().belongs_to(open_request);
+                Ok::<_, Infallible>(response)
+            }
+        }
+    });
+    let mut connection = pin!(shared.builder.serve_connection(TokioIo::new(stream), service));
+    let mut stop = pin!(stop_after_last_answers(shared));
+    let mut closed = pin!(closed(peer.session.as_deref()));
+    let mut is_closing = false;
+    let mut next_check = Instant::now() + shared.server.config.idle_timeout;
+    loop {
+        tokio::select! {
+            ended = &mut connection => {
+                if let Err(failure) = ended {
+                    debug!(address = %peer.address, %failure, "connection ended");
+                }
+                return;
+            }
+            () = &mut closed => {
+                debug!(address = %peer.address, "session closed");
+                return;
+            }
+            () = &mut stop, if !is_closing => {}
+            () = sleep_until(next_check) => {
+                let idle_time = activity.idle_time();
+                let limit = if is_closing { LINGER } else { shared.server.config.idle_timeout };
+                match idle_time {
+                    Some(idle_time) if idle_time >= limit && is_closing => return,
+                    Some(idle_time) if idle_time >= limit => {}
+                    idle_time => {
+                        next_check = Instant::now() + limit.saturating_sub(idle_time.unwrap_or_default());
+                        continue;
+                    }
+                }
+            }
+        }
+        is_closing = true;
+        next_check = Instant::now() + LINGER;
+        connection.as_mut().graceful_shutdown();
+    }
+}
+
+/// Resolves when the server has stopped and busy clients had time for a last answer.
+async fn stop_after_last_answers<S>(shared: &ServerState<S>) {
+    // A dropped sender means the server's end, too.
+    let _ = shared.stopped.clone().wait_for(|stopped| *stopped).await;
+    sleep(shared.server.config.last_answers).await;
+}
+
+/// Resolves when the session that a connection belongs to is closed.
+async fn closed(session: Option<&Session>) {
+    if let Some(session) = session
+        && session.closed.clone().wait_for(|closed| *closed).await.is_ok()
+    {
+        return;
+    }
+    std::future::pending().await
+}
+
+/// Makes the kernel give up on a client that has vanished. By default it retransmits for about 15 minutes, during which a
+/// live stream keeps its watch and its share of the pool.
+#[cfg(target_os = "linux")]
+fn limit_retransmission(socket: &tokio::net::TcpStream) {
+    use nix::sys::socket::{setsockopt, sockopt::TcpUserTimeout};
+    if let Err(failure) = setsockopt(socket, TcpUserTimeout, &UNACKNOWLEDGED_MS_MAX) {
+        debug!(%failure, "TCP_USER_TIMEOUT could not be set");
+    }
+}
+
+#[cfg(not(target_os = "linux"))]
+fn limit_retransmission(_: &tokio::net::TcpStream) {}

@@ -1,0 +1,160 @@
+//! Accepts the connections of a TCP port, whatever protocol they carry: limits for their sources, and their end.
+//!
+//! A connection above a limit of its source is reset before anything is computed for it.
+
+use crate::{
+    Rates, RefusalCounters, Source,
+    source::{SourceLimit, SourcePermit},
+};
+use banyan_metrics::Counter;
+use std::{io, net::SocketAddr, pin::pin, sync::Arc, time::Duration};
+use tokio::{
+    net::{TcpListener, TcpStream},
+    sync::{OwnedSemaphorePermit, Semaphore},
+    task::JoinSet,
+    time::{sleep, timeout},
+};
+use tracing::{debug, error, warn};
+
+/// Limits for the connections of a port.
+#[derive(Clone, Debug)]
+pub struct Acceptor {
+    /// Limit of simultaneous connections; further ones wait in the kernel's backlog.
+    pub connections_max: usize,
+    /// Limit of simultaneous connections of one source (IPv4 address, IPv6 /64); further ones are reset. 0 disables it.
+    pub source_connections_max: usize,
+    /// Limit of connections of one source that have not said yet what they want. 0 disables it.
+    pub source_half_open_max: usize,
+    /// Limit of handshakes per second of one network (IPv4 /24, IPv6 /64), with twice as many at once. 0 disables it.
+    pub handshakes_per_second: u32,
+    /// Time limit for connections to end when the port is closed.
+    pub drain_timeout: Duration,
+    /// Counts what the limits refuse.
+    pub refused: Arc<RefusalCounters>,
+}
+
+/// A connection that was accepted, before its handshake.
+#[derive(Debug)]
+pub struct NewConnection {
+    /// The socket.
+    pub socket: TcpStream,
+    /// Address of the peer.
+    pub address: SocketAddr,
+    /// Drop it once the peer has said what it wants.
+    pub half_open: HalfOpen,
+}
+
+/// Share of a source's limit for half-open connections.
+#[derive(Debug)]
+pub struct HalfOpen(#[allow(dead_code, reason = "counts until it is dropped")] SourcePermit);
+
+impl Acceptor {
+    /// Runs `connection` for each connection until `stop` resolves. Then it calls `stopping`, and waits for the
+    /// connections that are left.
+    pub async fn serve<F: Future<Output = ()> + Send + 'static>(
+        self,
+        listener: TcpListener,
+        stop: impl Future<Output = ()>,
+        stopping: impl FnOnce(),
+        connection: impl Fn(NewConnection) -> F,
+    ) {
+        let slots = Arc::new(Semaphore::new(self.connections_max.min(Semaphore::MAX_PERMITS)));
+        let sources = Sources::new(&self);
+        let mut connections = JoinSet::new();
+        let mut stop = pin!(stop);
+        loop {
+            let accepted = tokio::select! {
+                () = &mut stop => break,
+                Some(ended) = connections.join_next(), if !connections.is_empty() => {
+                    if let Err(panic) = ended {
+                        error!(%panic, "a connection's task failed");
+                    }
+                    continue;
+                }
+                accepted = accept(&listener, &slots) => accepted,
+            };
+            match accepted {
+                Ok((socket, address, slot)) => match sources.admit(address) {
+                    Ok((permit, half_open)) => {
+                        let connection = connection(NewConnection { socket, address, half_open });
+                        connections.spawn(async move {
+                            let _limits = (slot, permit);
+                            connection.await;
+                        });
+                    }
+                    Err(over) => {
+                        debug!(%address, over, "connection reset");
+                        // Otherwise the peer's socket lingers at this end; nothing was written that could be lost.
+                        if let Err(failure) = socket.set_zero_linger() {
+                            debug!(%address, %failure, "failed to reset a connection");
+                        }
+                    }
+                },
+                // The process is out of file descriptors, or the peer left before it was accepted: the listener goes
+                // on.
+                Err(failure) => {
+                    warn!(%failure, "failed to accept a connection");
+                    sleep(Duration::from_millis(50)).await;
+                }
+            }
+        }
+        drop(listener);
+        stopping();
+        let drained =
+            timeout(self.drain_timeout, async { while connections.join_next().await.is_some() {} }).await;
+        if drained.is_err() {
+            warn!(connections = connections.len(), "requests were still in flight when the server stopped");
+            connections.shutdown().await;
+        }
+    }
+}
+
+async fn accept(
+    listener: &TcpListener,
+    slots: &Arc<Semaphore>,
+) -> io::Result<(TcpStream, SocketAddr, OwnedSemaphorePermit)> {
+    let slot = Arc::clone(slots).acquire_owned().await.map_err(io::Error::other)?;
+    let (socket, address) = listener.accept().await?;
+    socket.set_nodelay(true)?;
+    Ok((socket, address, slot))
+}
+
+/// Limits for the sources of a port.
+struct Sources {
+    connections: SourceLimit,
+    half_open: SourceLimit,
+    handshakes: Option<Rates>,
+    refused: Arc<RefusalCounters>,
+}
+
+impl Sources {
+    fn new(limits: &Acceptor) -> Sources {
+        Sources {
+            connections: SourceLimit::new(limits.source_connections_max),
+            half_open: SourceLimit::new(limits.source_half_open_max),
+            handshakes: Rates::new(limits.handshakes_per_second),
+            refused: Arc::clone(&limits.refused),
+        }
+    }
+
+    /// Admits a connection; `Err` names the limit that it exceeds.
+    fn admit(&self, address: SocketAddr) -> Result<(SourcePermit, HalfOpen), &'static str> {
+        let source = Source::of(address);
+        let refused = &self.refused;
+        let over = |limit: &Counter, what| {
+            limit.inc();
+            what
+        };
+        let connection = self.connections.take(source);
+        let connection = connection.ok_or_else(|| over(&refused.connections, "connections of one source"))?;
+        let half_open = self.half_open.take(source);
+        let half_open =
+            half_open.ok_or_else(|| over(&refused.half_open, "half-open connections of one source"))?;
+        if let Some(handshakes) = &self.handshakes
+            && handshakes.take(source.network()).is_err()
+        {
+            return Err(over(&refused.handshakes, "handshakes a second of one network"));
+        }
+        Ok((connection, HalfOpen(half_open)))
+    }
+}

@@ -1,0 +1,35 @@
+//! Connections and their limits, for every protocol.
+//!
+//! In reading order: an [`Acceptor`] accepts TCP connections within the limits for each [`Source`]. A [`Channel`] turns one
+//! into a [`Stream`] and a [`Peer`]: [`Plain`], behind a load balancer ([`Proxied`]), by [`tls`], or by the pre-shared keys of
+//! [`mid`], which yield a [`session`]. [`websocket`] carries a stream over HTTP. [`RequestRates`], [`Budget`] and [`FairPool`]
+//! limit requests, memory and long-lived resources.
+//!
+//! This crate is internal: only the paths that `banyan-binding` re-exports are covered by the compatibility promise.
+
+mod acceptor;
+mod budget;
+pub mod channel;
+mod peer;
+mod pool;
+mod proxied;
+mod rates;
+mod refusals;
+mod source;
+
+pub mod mid;
+pub mod percent;
+pub mod plain_answer;
+pub mod session;
+pub mod tls;
+pub mod websocket;
+
+pub use acceptor::{Acceptor, HalfOpen, NewConnection};
+pub use budget::{Budget, Share};
+pub use channel::{AcceptFuture, Channel, Plain, Stream};
+pub use peer::Peer;
+pub use pool::{FairPermit, FairPool};
+pub use proxied::Proxied;
+pub use rates::{PerSecond, Rates, RequestRates, Unmetered, tenant};
+pub use refusals::RefusalCounters;
+pub use source::Source;
