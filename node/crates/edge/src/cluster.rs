@@ -27,7 +27,7 @@ pub(crate) use forward::Forwarder;
 pub(crate) use listing::Listings;
 pub(crate) use live::LiveStreams;
 pub(crate) use poll::Polls;
-pub(crate) use registration::Registrations;
+pub(crate) use registration::{IvalPolicy, Registrations};
 pub(crate) use tokens::Tokens;
 pub(crate) use unreached::UnreachedSubscribers;
 

@@ -33,7 +33,6 @@
 //! people = "people.toml"             # people who may sign in
 //! ```
 
-use banyan_http::Reach;
 use banyan_management::mapping::Mapping;
 use banyan_model::{Scl, uri::is_http_origin};
 use banyan_net::tls::{self, Certificates, KeyFiles, TlsError};
@@ -43,12 +42,7 @@ use banyan_program::{
 };
 use documented::DocumentedFields;
 use serde::{Deserialize, Serialize};
-use std::{
-    net::SocketAddr,
-    path::{Path, PathBuf},
-    sync::Arc,
-    time::Duration,
-};
+use std::{net::SocketAddr, path::Path, sync::Arc};
 
 pub use banyan_client::Tls as NodeTls;
 pub use banyan_console::Config as Console;
@@ -127,174 +121,6 @@ pub struct Config {
     pub cors: Cors,
 }
 
-/// An edition of TS 102 921.
-#[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]
-pub enum Edition {
-    /// V2.1.1.
-    #[default]
-    #[serde(rename = "2.1.1")]
-    V2,
-    /// V1.1.1.
-    #[serde(rename = "1.1.1")]
-    V1,
-}
-
-impl From<Edition> for banyan_codec::Edition {
-    fn from(edition: Edition) -> banyan_codec::Edition {
-        match edition {
-            Edition::V2 => banyan_codec::Edition::V2,
-            Edition::V1 => banyan_codec::Edition::V1,
-        }
-    }
-}
-
-/// Files of the HTTPS listener, PEM.
-#[derive(Clone, Debug, Deserialize, Serialize, DocumentedFields)]
-#[serde(deny_unknown_fields)]
-pub struct ServerTls {
-    /// Certificate of this edge.
-    pub certificate: PathBuf,
-    /// Its private key.
-    pub key: PathBuf,
-    /// CA certificates; if set, a client must have a certificate signed by one of them.
-    pub client_ca: Option<PathBuf>,
-    /// Revocation lists of the clients' issuers; needs `client_ca`.
-    pub client_crl: Option<PathBuf>,
-    /// Listeners that also accept clients without a certificate, which then need a password or token: any of
-    /// `listen_tls`, `mqtt.listen_tls` and `devices.listen_tls`. Needs `client_ca`. Default: none.
-    #[serde(default)]
-    pub client_certificate_optional: Vec<String>,
-}
-
-impl ServerTls {
-    /// Returns true if the listener with this setting accepts clients without a certificate despite `client_ca`.
-    pub(crate) fn is_optional_at(&self, listener: &str) -> bool {
-        self.client_certificate_optional.iter().any(|optional| optional == listener)
-    }
-
-    /// Returns the channel for the listeners in `client_certificate_optional`; `None` if there are none.
-    fn read_optional(&self) -> Result<Option<Arc<tls::ReloadingTls>>, ConfigError> {
-        let wrong = |why| Err(ConfigError::Setting { setting: "tls.client_certificate_optional", why });
-        let listeners = &self.client_certificate_optional;
-        if listeners.is_empty() {
-            return Ok(None);
-        }
-        if self.client_ca.is_none() {
-            return wrong("tls.client_ca must be set, too");
-        }
-        if !listeners
-            .iter()
-            .all(|name| matches!(name.as_str(), "listen_tls" | "mqtt.listen_tls" | "devices.listen_tls"))
-        {
-            return wrong("each entry must be listen_tls, mqtt.listen_tls or devices.listen_tls");
-        }
-        let keys = KeyFiles { certificate: self.certificate.clone(), key: self.key.clone() };
-        let channel = tls::ReloadingTls::with_optional_certificate(keys, self.clients()?);
-        Ok(Some(Arc::new(
-            channel.map_err(|source| ConfigError::Tls { setting: "tls", source: source.into() })?,
-        )))
-    }
-
-    /// Returns the files for clients with certificates; `None` if they need none.
-    pub(crate) fn clients(&self) -> Result<Option<tls::ClientFiles>, ConfigError> {
-        let revoked = self.client_crl.clone();
-        match &self.client_ca {
-            Some(roots) => Ok(Some(tls::ClientFiles { roots: roots.clone(), revoked })),
-            None if revoked.is_some() => {
-                Err(ConfigError::Setting { setting: "tls.client_crl", why: "tls.client_ca must be set, too" })
-            }
-            None => Ok(None),
-        }
-    }
-}
-
-/// Limits for requests.
-#[derive(Clone, Debug, Deserialize, Serialize, DocumentedFields)]
-#[serde(deny_unknown_fields, default)]
-pub struct Limits {
-    /// Limit of requests in flight; further ones are answered with SERVICE_UNAVAILABLE and Retry-After. Default 4,096.
-    pub in_flight_max: usize,
-    /// Limit of waiting long polls, in addition to the requests; further ones are answered with SERVICE_UNAVAILABLE.
-    /// Default 8,192.
-    pub polls_max: usize,
-    /// Limit of listings with more than one page that are being written, each with a page in memory; further ones are
-    /// answered with SERVICE_UNAVAILABLE. Default 256.
-    pub listings_max: usize,
-    /// Limit of open live streams, in addition to the requests; further ones are answered with SERVICE_UNAVAILABLE.
-    /// Default 8,192.
-    pub streams_max: usize,
-    /// Limit of the watches on nodes that the MQTT subscriptions of one tenant hold at this edge. A filter that spans
-    /// applications needs one for each shard. Default 16,384; 0 disables it, as does open mode.
-    pub identity_watches_max: usize,
-    /// Limit for a request body, in octets. Default 4 MiB.
-    pub body_bytes_max: usize,
-    /// Limit for all request bodies in memory, in octets. Default 256 MiB.
-    pub bodies_bytes_max: usize,
-    /// Time limit from the header to the end of the body. Default 30,000.
-    pub body_timeout_ms: u64,
-    /// Limit for a request's line and headers in octets, at least 8,192. Default 16 KiB.
-    pub header_bytes_max: usize,
-    /// Limit of simultaneous connections of a listener; further ones wait. Default 10,000.
-    pub connections_max: usize,
-    /// Time after which a connection without a request is closed. Default 60,000.
-    pub idle_timeout_ms: u64,
-    /// Time limit for a header, from its request's first octet (on a new connection: from the handshake). Default
-    /// 10,000.
-    pub header_timeout_ms: u64,
-    /// Minimum rate of a body in octets per second, checked after the first 5 s; a slower one is answered with 408.
-    /// Default 100; 0 disables it.
-    pub body_rate_min: u64,
-    /// Minimum rate in octets per second at which a peer must read an answer that was blocked for 60 s. Default 100; 0
-    /// disables it.
-    pub answer_rate_min: u64,
-    /// Limit of simultaneous connections of one source (IPv4 address, IPv6 /64) to a listener; further ones are reset.
-    /// Default 5,000; 0 disables it.
-    pub source_connections_max: usize,
-    /// Limit of such connections whose handshake or first header is not complete; further ones are reset. Default
-    /// 1,024; 0 disables it.
-    pub source_half_open_max: usize,
-    /// Limit of TLS handshakes per second of one network (IPv4 /24, IPv6 /64), with twice as many at once; further ones
-    /// are reset. Default 1,000; 0 disables it.
-    pub handshakes_per_second: u32,
-    /// Limit of requests per second of one source, with twice as many at once; further ones are answered with 429.
-    /// Default 0: no limit.
-    pub source_requests_per_second: u32,
-    /// The same limit for one requestingEntity. Default 0: no limit.
-    pub identity_requests_per_second: u32,
-    /// The same limit for one tenant: the SCL or application registered here that the requestingEntity is or belongs
-    /// to, else the authority of its URI. Default 0: no limit.
-    pub tenant_requests_per_second: u32,
-}
-
-/// Settings for outgoing notifications.
-#[derive(Clone, Debug, Deserialize, Serialize, DocumentedFields)]
-#[serde(deny_unknown_fields, default)]
-pub struct Egress {
-    /// Limit of simultaneous deliveries for each node. Default 256; 0: this edge delivers nothing.
-    pub slots: u32,
-    /// Time limit for a contact's answer, even if the node allows more. Default 30,000.
-    pub timeout_max_ms: u64,
-    /// Range of addresses that contacts may have: `any`, `private` (no link-local addresses, at which machines in a cloud
-    /// find their credentials), `routable` (no loopback addresses either) or `public` (no private ranges either).
-    /// Subscribers choose the contacts, so an edge that serves strangers should use one of the last two. Default
-    /// `private`.
-    pub reach: ReachSetting,
-    /// CA certificates for `https` contacts, PEM. Default: none, so that `https` contacts fail.
-    pub trusted: Option<PathBuf>,
-}
-
-/// [`Reach`] as a setting.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Deserialize, Serialize)]
-#[serde(rename_all = "lowercase")]
-#[allow(missing_docs)]
-pub enum ReachSetting {
-    Any,
-    #[default]
-    Private,
-    Routable,
-    Public,
-}
-
 impl Default for Config {
     fn default() -> Config {
         Config {
@@ -328,50 +154,6 @@ impl Default for Config {
             onem2m: OneM2m::default(),
             console: Console::default(),
             cors: Cors::default(),
-        }
-    }
-}
-
-impl Default for Limits {
-    fn default() -> Limits {
-        Limits {
-            in_flight_max: 4_096,
-            polls_max: 8_192,
-            listings_max: 256,
-            streams_max: 8_192,
-            identity_watches_max: 16_384,
-            body_bytes_max: 4 << 20,
-            bodies_bytes_max: 256 << 20,
-            body_timeout_ms: 30_000,
-            header_bytes_max: 16 << 10,
-            connections_max: 10_000,
-            idle_timeout_ms: 60_000,
-            header_timeout_ms: 10_000,
-            body_rate_min: 100,
-            answer_rate_min: 100,
-            source_connections_max: 5_000,
-            source_half_open_max: 1_024,
-            handshakes_per_second: 1_000,
-            source_requests_per_second: 0,
-            identity_requests_per_second: 0,
-            tenant_requests_per_second: 0,
-        }
-    }
-}
-
-impl Default for Egress {
-    fn default() -> Egress {
-        Egress { slots: 256, timeout_max_ms: 30_000, reach: ReachSetting::default(), trusted: None }
-    }
-}
-
-impl From<ReachSetting> for Reach {
-    fn from(setting: ReachSetting) -> Reach {
-        match setting {
-            ReachSetting::Any => Reach::Any,
-            ReachSetting::Private => Reach::Private,
-            ReachSetting::Routable => Reach::Routable,
-            ReachSetting::Public => Reach::Public,
         }
     }
 }
@@ -455,7 +237,37 @@ impl Config {
         self.check().map(drop)
     }
 
+    /// Returns the settings that all listeners share.
+    pub(crate) fn shared(&self) -> SharedConfig {
+        SharedConfig {
+            listen: self.listen,
+            plaintext_anywhere: self.plaintext_anywhere,
+            open: self.open,
+            tokens: self.tokens,
+            plaintext_credentials: self.plaintext_credentials,
+            public_uri: self.public_uri.clone(),
+            edition: self.edition,
+            text_content: self.text_content,
+            request_timeout_ms: self.request_timeout_ms,
+            poll_timeout_ms: self.poll_timeout_ms,
+            drain_timeout_ms: self.drain_timeout_ms,
+            tls: self.tls.clone(),
+            credentials: self.credentials.clone(),
+            further: self.further.clone(),
+            limits: self.limits.clone(),
+            egress: self.egress.clone(),
+            cors: self.cors.clone(),
+        }
+    }
+
+    /// Runs the protocols' checks on new contents of the `--credentials` file.
+    pub(crate) fn check_reloaded(&self, shared: &SharedConfig) -> Result<(), ConfigError> {
+        self.devices.check(shared)?;
+        self.coap.check(shared)
+    }
+
     pub(crate) fn check(&self) -> Result<ValidatedConfig, ConfigError> {
+        let shared = self.shared();
         let wrong = |setting, why| Err(ConfigError::Setting { setting, why });
         if self.listen.or(self.listen_tls).is_none()
             && !self.mid.listens()
@@ -489,11 +301,11 @@ impl Config {
                 "either [node_tls] or plaintext = true, not both and not neither; `banyan certs` makes the files",
             );
         }
-        self.check_open_mode()?;
+        shared.check_open_mode()?;
         if !self.open
             && !self.tokens
-            && !self.lists_credentials()
-            && !self.certifies_clients()
+            && !shared.lists_credentials()
+            && !shared.certifies_clients()
             && !self.coap.knows_peers()
         {
             return wrong(
@@ -509,7 +321,7 @@ impl Config {
             founded_at: banyan_model::Timestamp(0),
         };
         if !self.open {
-            self.credentials(scl)?;
+            shared.credentials(scl)?;
         }
         let is_plain_only = self.listen.is_some() && self.listen_tls.is_none();
         if !self.open && is_plain_only && !self.plaintext_credentials {
@@ -527,10 +339,10 @@ impl Config {
                 "must be http(s)://host[:port] in lower case, with `:*` for any port, or `*`",
             );
         }
-        self.devices.check(self)?;
-        self.coap.check(self)?;
-        self.mqtt.check(self)?;
-        self.onem2m.check(self)?;
+        self.devices.check(&shared)?;
+        self.coap.check(&shared)?;
+        self.mqtt.check(&shared)?;
+        self.onem2m.check(&shared)?;
         self.check_limits()?;
 
         let mut certificates = Certificates::default();
@@ -567,7 +379,7 @@ impl Config {
             return wrong("console.people", "admin must be set, too");
         }
         let device_mapping = self.devices.read_mapping()?;
-        let lwm2m_resources = self.coap.read_resources()?;
+        let lwm2m_resources = read_resources(&self.coap)?;
         Ok(ValidatedConfig {
             server_tls,
             optional_tls,
@@ -628,28 +440,32 @@ mod coap;
 mod cors;
 mod credentials;
 mod devices;
+mod egress;
 mod error;
+mod limits;
 mod mid;
 mod mqtt;
 mod onem2m;
+mod server_tls;
+mod shared;
 
-pub use coap::{Coap, EntityOfAddress, KeyEntry};
+pub use coap::{Coap, EntityOfAddress};
 pub use cors::Cors;
 pub(crate) use cors::{covers_origin, is_origin};
 pub(crate) use credentials::FileStamp;
-pub use credentials::{CredentialEntry, FurtherCredentials};
+pub use credentials::{CredentialEntry, FurtherCredentials, KeyEntry};
 pub use devices::Devices;
-pub(crate) use devices::{DeviceLogins, HookAddresses};
+pub(crate) use devices::{DeviceLogins, HookAddresses, read_resources};
+pub use egress::{Egress, ReachSetting};
 pub use error::ConfigError;
+pub use limits::Limits;
+pub(crate) use mid::ValidatedMid;
 pub use mid::{Ival, LinkSetting, Mid, NodeOfCertificate, SclOfAddress};
-pub(crate) use mid::{IvalPolicy, ValidatedMid};
 pub use mqtt::{Mqtt, RenamedTopic};
 pub use onem2m::OneM2m;
-
-/// Converts a setting in milliseconds.
-pub(crate) fn millis(setting: u64) -> Duration {
-    Duration::from_millis(setting)
-}
+pub use server_tls::ServerTls;
+pub use shared::Edition;
+pub(crate) use shared::{SharedConfig, millis};
 
 #[cfg(test)]
 mod tests;

@@ -17,8 +17,9 @@ pub(crate) use banyan_http::identity::CredentialWatch;
 pub(crate) use pages::host_header;
 
 use crate::{
-    Config,
+    ConfigError,
     cluster::{Revocable, Tokens},
+    config::SharedConfig,
     config::millis,
     metrics::Metrics,
 };
@@ -34,12 +35,16 @@ use std::{
 use token_watches::TokenWatches;
 use tokio::sync::watch;
 
+/// The protocols' checks on new contents of the `--credentials` file.
+pub(crate) type ReloadCheck = Box<dyn Fn(&SharedConfig) -> Result<(), ConfigError> + Send + Sync>;
+
 /// The limits and credentials of an edge.
 pub(crate) struct Guard {
     /// The settings with which the edge started.
-    config: Arc<Config>,
+    config: Arc<SharedConfig>,
     /// The same settings with the current contents of the `--credentials` file.
-    reloaded: watch::Sender<Arc<Config>>,
+    reloaded: watch::Sender<Arc<SharedConfig>>,
+    reload_check: ReloadCheck,
     /// Set once the cluster is known, except in open mode.
     identity: OnceLock<Arc<CurrentCredentials>>,
     /// The sclIds whose listed credentials are withheld. The lock is held while the list is rebuilt.
@@ -56,7 +61,8 @@ pub(crate) struct Guard {
 
 impl Guard {
     pub(crate) fn new(
-        config: Arc<Config>,
+        config: Arc<SharedConfig>,
+        reload_check: ReloadCheck,
         authorities: Vec<String>,
         client: Client,
         metrics: Arc<Metrics>,
@@ -70,6 +76,7 @@ impl Guard {
         });
         Guard {
             reloaded: watch::Sender::new(Arc::clone(&config)),
+            reload_check,
             identity: OnceLock::new(),
             removed_devices: Mutex::default(),
             tokens,

@@ -12,10 +12,12 @@ pub(crate) mod operator;
 pub(crate) mod web;
 
 use crate::{
-    Config, ConfigError,
+    ConfigError,
     cluster::{Forwarder, Registrations, Revocable},
+    config::SharedConfig,
     config::millis,
     guard::Guard,
+    inbound::web::HttpApi,
     metrics::{CountingService, Metrics},
     outbound::{Outbound, Sender},
 };
@@ -58,6 +60,11 @@ pub(crate) trait Inbound: Send + Sync {
 
     /// Returns its sessions or logins that the cluster may revoke, once it serves.
     fn revocable(&self) -> Option<Arc<dyn Revocable>> {
+        None
+    }
+
+    /// Returns the API that it adds to the listeners for applications. It is called before [`Inbound::open`].
+    fn http_api(&mut self, _cluster: &ClusterContext) -> Option<Arc<dyn HttpApi>> {
         None
     }
 
@@ -129,7 +136,7 @@ impl Port {
 
 /// Parts of the edge that every way in uses.
 pub(crate) struct EdgeContext {
-    pub(crate) config: Arc<Config>,
+    pub(crate) config: Arc<SharedConfig>,
     pub(crate) guard: Arc<Guard>,
     pub(crate) client: banyan_client::Client,
     pub(crate) metrics: Arc<Metrics>,
@@ -221,6 +228,8 @@ pub(crate) struct ClusterContext {
     pub(crate) contacts: Client,
     /// Identifies applications by the credentials of the settings and of the cluster.
     pub(crate) identity: Arc<dyn Identity>,
+    /// Further APIs at the listeners for applications.
+    pub(crate) apis: Vec<Arc<dyn HttpApi>>,
     config: binding::Config,
     forwarder: Forwarder,
     relay: Relay,
@@ -244,6 +253,7 @@ impl ClusterContext {
             refused: Arc::clone(&forwarder.metrics.refused),
             first: Binding::new(config.clone(), Arc::clone(&identity), forwarder.clone()),
             identity,
+            apis: Vec::new(),
             config,
             forwarder,
         }

@@ -1,13 +1,15 @@
 //! Metrics of an edge (docs/metrics.md).
 
-mod coap;
+pub(crate) mod coap;
+pub(crate) mod devices;
 mod history;
 mod listener;
-mod mqtt;
+pub(crate) mod mqtt;
+pub(crate) mod onem2m;
 mod requests;
 mod strangers;
 
-pub(crate) use history::History;
+pub(crate) use history::{History, Totals};
 pub(crate) use requests::{CountingService, OneM2mOutcome};
 pub(crate) use strangers::Strangers;
 
@@ -15,10 +17,8 @@ use banyan_client::{Client, RequestError};
 use banyan_console::Recorder;
 use banyan_metrics::{Counter, Gauge, Page, by, counters};
 use banyan_net::{Channel, RefusalCounters, tls::Certificates};
-use coap::CoapMetrics;
-use history::Totals;
+use banyan_proto::v1::EdgeReport;
 use listener::{CountingChannel, Listener};
-use mqtt::{MessageCounters, MqttMetrics};
 use parking_lot::Mutex;
 use requests::RequestCounters;
 use std::{
@@ -42,15 +42,9 @@ pub struct Metrics {
     deliveries: Deliveries,
     pub(crate) streams: Gauge,
     pub(crate) live_streams: Gauge,
-    pub(crate) devices: DeviceSessions,
-    pub(crate) wakes: Wakes,
-    pub(crate) device_commands: CommandCounters,
-    pub(crate) positions: Positions,
     /// Devices that were refused, for the report to the nodes.
-    pub(crate) strangers: Strangers,
-    pub(crate) coap: CoapMetrics,
-    pub(crate) mqtt: MqttMetrics,
-    pub(crate) onem2m: OneM2mCounters,
+    pub(crate) strangers: Arc<Strangers>,
+    protocols: Mutex<Vec<Arc<dyn ProtocolMetrics>>>,
     pub(crate) bootstraps: CreationCounters,
     pub(crate) connections: CreationCounters,
     pub(crate) closures: Counter,
@@ -58,6 +52,26 @@ pub struct Metrics {
     pub(crate) audit_lost: Counter,
     certificates: Certificates,
     client_refusals: OnceLock<Arc<banyan_client::AdmissionRefusals>>,
+}
+
+/// The metrics that a protocol adds to those of the edge.
+pub(crate) trait ProtocolMetrics: fmt::Debug + Send + Sync {
+    /// Writes them to the page of metrics.
+    ///
+    /// # Errors
+    /// Writing to the page failed.
+    fn write(&self, page: &mut Page<'_>) -> fmt::Result;
+
+    /// Adds the requests that no [`CountingService`] has counted.
+    fn add_totals(&self, _totals: &mut Totals) {}
+
+    /// Returns the number of open sessions that have no TCP connection.
+    fn sessions(&self) -> i64 {
+        0
+    }
+
+    /// Adds details to the edge's report to the nodes.
+    fn add_to_report(&self, _report: &mut EdgeReport) {}
 }
 
 counters! {
@@ -103,74 +117,6 @@ counters! {
     }
 }
 
-counters! {
-    /// Sessions of managed devices, by result.
-    pub(crate) struct DeviceSessions {
-        done = "done",
-        refused = "refused",
-        full = "full",
-        unstored = "unstored",
-        broken = "broken",
-    }
-}
-
-counters! {
-    /// Requests to managed devices to open a session, by result.
-    pub(crate) struct Wakes {
-        confirmed = "confirmed",
-        refused = "refused",
-        unanswered = "unanswered",
-    }
-}
-
-counters! {
-    /// Commands of managed devices that have ended, by result.
-    pub(crate) struct CommandCounters {
-        done = "done",
-        failed = "failed",
-    }
-}
-
-counters! {
-    /// Questions to the operator's location server, by result.
-    pub(crate) struct Positions {
-        found = "found",
-        unknown = "unknown",
-        failed = "failed",
-    }
-}
-
-counters! {
-    /// Requests of oneM2M, by result.
-    pub(crate) struct OneM2mCounters {
-        done = "done",
-        /// The originator is not proved, or lacks a right.
-        denied = "denied",
-        refused = "refused",
-        failed = "failed",
-    }
-}
-
-impl OneM2mCounters {
-    /// Counts an answer by its response status code.
-    pub(crate) fn count(&self, code: u16) {
-        let counter = match code {
-            ..4000 => &self.done,
-            4101 | 4103 | 4106 => &self.denied,
-            5000 | 5209 => &self.failed,
-            _ => &self.refused,
-        };
-        counter.inc();
-    }
-}
-
-impl CommandCounters {
-    pub(crate) fn count(&self, is_done: bool) {
-        let counter = if is_done { &self.done } else { &self.failed };
-        counter.inc();
-    }
-}
-
 impl CreationCounters {
     pub(crate) fn count(&self, is_done: bool) {
         let counter = if is_done { &self.done } else { &self.refused };
@@ -198,6 +144,17 @@ impl<G: Borrow<Gauge>> Drop for GaugeGuard<G> {
 impl Metrics {
     pub(crate) fn new(certificates: Certificates) -> Metrics {
         Metrics { certificates, ..Metrics::default() }
+    }
+
+    /// Adds the metrics of a protocol to the page and to the reports.
+    pub(crate) fn register<P: ProtocolMetrics + 'static>(&self, protocol: P) -> Arc<P> {
+        let protocol = Arc::new(protocol);
+        self.protocols.lock().push(Arc::clone(&protocol) as _);
+        protocol
+    }
+
+    pub(crate) fn protocols(&self) -> Vec<Arc<dyn ProtocolMetrics>> {
+        self.protocols.lock().clone()
     }
 
     /// Adds the client's counters of refused requests to the page.
@@ -272,12 +229,7 @@ impl Metrics {
             }
             counters.times().for_each(|(_, times)| totals.add_times(times));
         }
-        let MessageCounters { stored, repeated, ignored, refused, lost } = &self.mqtt.messages;
-        totals.refused += refused.get();
-        totals.failed += lost.get();
-        totals.requests +=
-            [stored, repeated, ignored, refused, lost].iter().map(|count| count.get()).sum::<u64>();
-        totals.add_times(&self.mqtt.times);
+        self.protocols().iter().for_each(|protocol| protocol.add_totals(&mut totals));
         totals
     }
 
@@ -285,7 +237,9 @@ impl Metrics {
     pub(crate) fn connections(&self) -> u64 {
         let connections =
             self.listeners.lock().iter().map(|listener| listener.connections.get()).sum::<i64>();
-        (connections + self.coap.sessions.get()).max(0).unsigned_abs()
+        (connections + self.protocols().iter().map(|protocol| protocol.sessions()).sum::<i64>())
+            .max(0)
+            .unsigned_abs()
     }
 
     /// Writes all metrics except readiness.
@@ -314,49 +268,7 @@ impl Metrics {
             self.deliveries.all(),
         )?;
         page.gauge("edge_egress_streams", "Nodes that this edge takes deliveries from.", self.streams.get())?;
-        page.counts(
-            "edge_device_sessions",
-            "Sessions of managed devices, by result.",
-            "result",
-            self.devices.all(),
-        )?;
-        page.counts(
-            "edge_device_wakes",
-            "Requests to managed devices to open a session, by result.",
-            "result",
-            self.wakes.all(),
-        )?;
-        page.counts(
-            "edge_device_commands",
-            "Commands of managed devices that have ended, by result.",
-            "result",
-            self.device_commands.all(),
-        )?;
-        page.counts(
-            "edge_device_positions",
-            "Questions to the operator's location server, by result.",
-            "result",
-            self.positions.all(),
-        )?;
-        self.coap.tell(page)?;
-        page.counts("edge_onem2m_requests", "Requests of oneM2M, by result.", "result", self.onem2m.all())?;
-        page.counts(
-            "edge_mqtt_messages",
-            "Messages that MQTT clients published, by result.",
-            "result",
-            self.mqtt.messages.all(),
-        )?;
-        page.counts(
-            "edge_mqtt_deliveries",
-            "Messages to MQTT subscribers, by result.",
-            "result",
-            self.mqtt.deliveries.all(),
-        )?;
-        page.histogram(
-            "edge_mqtt_message_seconds",
-            "How long it took until they were acknowledged.",
-            &self.mqtt.times,
-        )?;
+        self.protocols().iter().try_for_each(|protocol| protocol.write(page))?;
         self.mid(page)?;
         self.certificates.tell(page)
     }

@@ -16,7 +16,7 @@ mod stream;
 pub(crate) use post::post;
 pub(crate) use sender::Sender;
 
-use crate::{Config, cluster::UnreachedSubscribers, config::millis, metrics::Metrics};
+use crate::{cluster::UnreachedSubscribers, config::SharedConfig, config::millis, metrics::Metrics};
 use banyan_client::Client;
 use banyan_codec::Format;
 use banyan_model::{placement::NodeId, primitive::NotifyMedia};
@@ -98,7 +98,7 @@ pub(crate) async fn run(
     outbounds: Outbounds,
     unreached: Arc<UnreachedSubscribers>,
     metrics: Arc<Metrics>,
-    config: &Config,
+    config: &SharedConfig,
     listen: String,
     stop: CancellationToken,
 ) {

@@ -6,8 +6,13 @@ use crate::{
     config::{LinkSetting, ValidatedConfig, millis},
     guard::Guard,
     inbound::{
-        ClusterContext, EdgeContext, Inbound, Port, StartError, coap::Coap, devices::DeviceListeners,
-        mid::Mid, mqtt::Mqtt, operator::Operator, web::Web,
+        ClusterContext, EdgeContext, Inbound, Port, StartError,
+        coap::CoapListeners,
+        devices::DeviceListeners,
+        mid::Mid,
+        mqtt::MqttListeners,
+        operator::Operator,
+        web::{Web, onem2m::OneM2mApi},
     },
     metrics::Metrics,
     open_files,
@@ -92,19 +97,20 @@ impl Edge {
         open_files::check(config.limits.connections_max);
         let metrics = Arc::new(Metrics::new(mem::take(&mut validated.certificates)));
         let stopped = CancellationToken::new();
-        let coap = Coap::bind(&config, Arc::clone(&validated.lwm2m_resources))?;
-        let coap_addresses = coap.datagram_addresses();
+        let mapping = Arc::clone(&validated.device_mapping);
+        let devices = DeviceListeners::bind(&config.devices, mapping, &metrics).await?;
+        let lwm2m = devices.lwm2m(&config.coap, Arc::clone(&validated.lwm2m_resources));
         let inbound: Vec<Box<dyn Inbound>> = vec![
             Box::new(Web::bind(&config)?),
-            Box::new(Mid::bind(&config, mem::take(&mut validated.mid))?),
-            Box::new(DeviceListeners::bind(&config, Arc::clone(&validated.device_mapping)).await?),
-            Box::new(Mqtt::bind(&config)?),
-            Box::new(coap),
+            Box::new(Mid::bind(&config.mid, mem::take(&mut validated.mid))?),
+            Box::new(OneM2mApi::new(&config.onem2m, &metrics)),
+            Box::new(devices),
+            Box::new(MqttListeners::bind(&config.mqtt, &metrics)?),
+            Box::new(CoapListeners::bind(&config.coap, lwm2m, &metrics)?),
         ];
         let operator = Operator::bind(&config, validated.people.take(), stopped.clone())?;
         let ports = inbound.iter().flat_map(|listeners| listeners.ports()).chain(operator.ports());
-        let datagram_addresses =
-            inbound.iter().flat_map(|listeners| listeners.datagram_addresses()).chain(coap_addresses);
+        let datagram_addresses = inbound.iter().flat_map(|listeners| listeners.datagram_addresses());
         let addresses =
             ports.map(|port: &Port| (port.setting, port.address)).chain(datagram_addresses).collect();
         Ok(Edge {
@@ -199,14 +205,17 @@ impl Edge {
         let registrations =
             Registrations::new(config.mid.ival_policy(), client.clone(), Arc::clone(&metrics));
         let config = Arc::new(config);
+        let shared = Arc::new(config.shared());
+        let sections = Arc::clone(&config);
         let edge = EdgeContext {
             guard: Arc::new(Guard::new(
-                Arc::clone(&config),
+                Arc::clone(&shared),
+                Box::new(move |reloaded| sections.check_reloaded(reloaded)),
                 authorities,
                 client.clone(),
                 Arc::clone(&metrics),
             )),
-            config,
+            config: shared,
             client,
             metrics,
             tls: validated.server_tls.map(|tls| tls as Arc<dyn Channel>),
@@ -234,7 +243,7 @@ impl Edge {
         operator.serve(&edge, &mut operator_tasks)?;
         let drain_timeout = millis(edge.config.drain_timeout_ms);
         inbound.push(Box::new(operator));
-        tasks.spawn(let_requests_in(Startup { edge, inbound, uplink, addresses }));
+        tasks.spawn(let_requests_in(Startup { config, edge, inbound, uplink, addresses }));
         let Addresses { http, https, mid_psk, mid_bootstrap, mid_tls, mid_plain, admin } = addresses;
         info!(
             http = http.map(display),
@@ -276,6 +285,7 @@ async fn join(tasks: &mut JoinSet<()>) {
 
 /// Parts that wait for the cluster.
 struct Startup {
+    config: Arc<Config>,
     edge: EdgeContext,
     inbound: Vec<Box<dyn Inbound>>,
     uplink: Option<Arc<dyn Uplink>>,
@@ -284,8 +294,8 @@ struct Startup {
 
 /// Waits for the first shard map, which has the names of the SCL; then lets requests in and starts the egress streams.
 async fn let_requests_in(startup: Startup) {
-    let Startup { edge, mut inbound, uplink, addresses } = startup;
-    let EdgeContext { config, guard, client, metrics, .. } = &edge;
+    let Startup { config, edge, mut inbound, uplink, addresses } = startup;
+    let EdgeContext { config: shared, guard, client, metrics, .. } = &edge;
     let mut maps = client.map();
     let scl = tokio::select! {
         () = edge.stop.cancelled() => return,
@@ -305,8 +315,8 @@ async fn let_requests_in(startup: Startup) {
         edge.stop.clone().run_until_cancelled_owned(Arc::clone(guard).follow_credentials(scl.clone())),
     );
     tokio::spawn(edge.stop.clone().run_until_cancelled_owned(Arc::clone(guard).follow_removals(scl.clone())));
-    let public_uri = public_uri(config, &scl, addresses);
-    let sender = Sender::new(config, addresses.admin, edge.contact_tls.clone(), uplink, &public_uri, &scl);
+    let public_uri = public_uri(&config, &scl, addresses);
+    let sender = Sender::new(shared, addresses.admin, edge.contact_tls.clone(), uplink, &public_uri, &scl);
     let sender = sender.with_cluster(client.clone());
     let timeout = millis(config.request_timeout_ms);
     let unreached = Arc::default();
@@ -314,7 +324,7 @@ async fn let_requests_in(startup: Startup) {
         client: client.clone(),
         timeout,
         guard: Arc::clone(guard),
-        polls: Polls::new(config, edge.stop.clone(), Arc::clone(guard)),
+        polls: Polls::new(shared, edge.stop.clone(), Arc::clone(guard)),
         listings: Listings::new(timeout),
         live: LiveStreams::new(edge.stop.clone(), metrics.live_streams.clone()),
         metrics: Arc::clone(metrics),
@@ -328,7 +338,9 @@ async fn let_requests_in(startup: Startup) {
     if config.mid.listens() && !config.open && scl.authorities.is_empty() {
         warn!("the cluster has no authorities: addresses of other SCLs look like its own");
     }
-    let cluster = ClusterContext::new(binding_config(config, scl), identity, public_uri, &sender, forwarder);
+    let mut cluster =
+        ClusterContext::new(binding_config(&config, scl), identity, public_uri, &sender, forwarder);
+    cluster.apis = inbound.iter_mut().filter_map(|listeners| listeners.http_api(&cluster)).collect();
     let special = inbound.iter_mut().flat_map(|listeners| listeners.open(&edge, &cluster)).collect();
     edge.is_open.store(true, Ordering::Release);
     if config.egress.slots > 0 {
@@ -336,7 +348,7 @@ async fn let_requests_in(startup: Startup) {
         let listen = listen.unwrap_or_default();
         let outbounds = Outbounds { sender, special };
         let (client, metrics) = (client.clone(), Arc::clone(metrics));
-        outbound::run(client, outbounds, unreached, metrics, config, listen, edge.stop.clone()).await;
+        outbound::run(client, outbounds, unreached, metrics, shared, listen, edge.stop.clone()).await;
     }
 }
 

@@ -11,7 +11,7 @@
 //! Invariant: a poll counts towards the limit from its beginning until its message was confirmed.
 
 use crate::{
-    config::{Config, millis},
+    config::{SharedConfig, millis},
     guard::Guard,
 };
 use banyan_client::Client;
@@ -46,7 +46,7 @@ pub(crate) struct Polls {
 }
 
 impl Polls {
-    pub(crate) fn new(config: &Config, stop: CancellationToken, guard: Arc<Guard>) -> Polls {
+    pub(crate) fn new(config: &SharedConfig, stop: CancellationToken, guard: Arc<Guard>) -> Polls {
         Polls { guard, timeout: millis(config.poll_timeout_ms), stop }
     }
 

@@ -5,7 +5,7 @@ mod audit;
 mod links;
 
 use super::now;
-use crate::{config::IvalPolicy, metrics::Metrics};
+use crate::metrics::Metrics;
 use audit::Audit;
 use banyan_client::Client;
 use banyan_model::{
@@ -15,6 +15,17 @@ use banyan_model::{
 use banyan_net::{Peer, tls::certificate};
 use links::Links;
 use std::sync::Arc;
+
+/// Requirements for `integrityValResults`. Default: none.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct IvalPolicy {
+    /// Refuses registrations without them.
+    pub(crate) require: bool,
+    /// Maximum difference between `secureTimeStamp` and the present, in milliseconds.
+    pub(crate) fresh_ms: Option<i64>,
+    /// Mask of the bits in `ivalResults` that must be 0.
+    pub(crate) mask: u64,
+}
 
 /// Registrations of SCLs over mId: the requirements for them, and their addresses.
 #[derive(Debug)]

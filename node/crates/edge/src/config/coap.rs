@@ -1,18 +1,14 @@
 //! `[coap]`: listeners for CoAP and LwM2M.
 
-use super::{Config, ConfigError, devices::read_table};
+use super::{ConfigError, KeyEntry, SharedConfig};
 use banyan_binding::coap::PskOwner;
-use banyan_management::lwm2m::Resources;
-use banyan_program::settings_sample;
 use data_encoding::HEXLOWER_PERMISSIVE;
 use documented::DocumentedFields;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::HashMap,
-    fmt,
     net::{IpAddr, SocketAddr},
     path::PathBuf,
-    sync::Arc,
 };
 
 /// Limits for a pre-shared key and its identity (RFC 4279 5.3).
@@ -45,64 +41,6 @@ pub struct Coap {
     pub plain: Vec<EntityOfAddress>,
     /// Pre-shared keys for DTLS, beside those that the cluster knows.
     pub keys: Vec<KeyEntry>,
-}
-
-/// A pre-shared key.
-#[derive(Clone, Deserialize, Serialize)]
-#[serde(deny_unknown_fields)]
-pub struct KeyEntry {
-    /// The name that its owner sends in the handshake.
-    pub identity: String,
-    /// The key as text.
-    #[serde(serialize_with = "settings_sample::hide")]
-    pub key: Option<String>,
-    /// The key in hexadecimal digits.
-    #[serde(serialize_with = "settings_sample::hide")]
-    pub key_hex: Option<String>,
-    /// Its entity: a URI or a local path.
-    pub entity: String,
-}
-
-impl fmt::Debug for KeyEntry {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("KeyEntry")
-            .field("identity", &self.identity)
-            .field("entity", &self.entity)
-            .finish_non_exhaustive()
-    }
-}
-
-impl KeyEntry {
-    fn owner(&self) -> Result<PskOwner, &'static str> {
-        let key = match (&self.key, &self.key_hex) {
-            (Some(text), None) => text.clone().into_bytes(),
-            (None, Some(digits)) => HEXLOWER_PERMISSIVE
-                .decode(digits.trim().as_bytes())
-                .map_err(|_| "key_hex is pairs of hexadecimal digits")?,
-            _ => return Err("each has either key or key_hex"),
-        };
-        let identity = self.identity.clone().into_bytes();
-        if !(1..=KEY_BYTES_MAX).contains(&key.len()) || !(1..=IDENTITY_BYTES_MAX).contains(&identity.len()) {
-            return Err("a key has 1 to 64 octets, and its identity 1 to 128");
-        }
-        Ok(PskOwner { identity, key: key.into(), entity: self.entity.clone(), origin: None })
-    }
-}
-
-impl Config {
-    /// Returns the owners of the keys in the settings and in the file of credentials, by their identities.
-    pub(crate) fn pre_shared_keys(&self) -> Result<HashMap<Vec<u8>, PskOwner>, ConfigError> {
-        let wrong = |why| ConfigError::Setting { setting: "coap.keys", why };
-        let further = self.further.iter().flat_map(|further| &further.keys);
-        let mut owners = HashMap::new();
-        for entry in self.coap.keys.iter().chain(further) {
-            let owner = entry.owner().map_err(wrong)?;
-            if owners.insert(owner.identity.clone(), owner).is_some() {
-                return Err(wrong("an identity has two keys"));
-            }
-        }
-        Ok(owners)
-    }
 }
 
 /// An entity behind a plain listener.
@@ -139,16 +77,30 @@ impl Coap {
         self.listen_dtls.is_some() || !self.plain.is_empty()
     }
 
+    /// Returns true if any listener is set.
     pub(crate) fn listens(&self) -> bool {
         self.listen.or(self.listen_tcp).or(self.listen_dtls).is_some()
     }
 
-    pub(super) fn read_resources(&self) -> Result<Arc<Resources>, ConfigError> {
-        let Some(file) = &self.resources else { return Ok(Arc::default()) };
-        read_table(file, |text| Resources::default().with(text)).map(Arc::new)
+    /// Returns the owners of the keys in the settings and in the file of credentials, by their identities.
+    pub(crate) fn pre_shared_keys(
+        &self,
+        shared: &SharedConfig,
+    ) -> Result<HashMap<Vec<u8>, PskOwner>, ConfigError> {
+        let wrong = |why| ConfigError::Setting { setting: "coap.keys", why };
+        let further = shared.further.iter().flat_map(|further| &further.keys);
+        let mut owners = HashMap::new();
+        for entry in self.keys.iter().chain(further) {
+            let owner = owner(entry).map_err(wrong)?;
+            if owners.insert(owner.identity.clone(), owner).is_some() {
+                return Err(wrong("an identity has two keys"));
+            }
+        }
+        Ok(owners)
     }
 
-    pub(super) fn check(&self, config: &Config) -> Result<(), ConfigError> {
+    /// Checks the section, and its consistency with the shared settings.
+    pub(crate) fn check(&self, config: &SharedConfig) -> Result<(), ConfigError> {
         let wrong = |setting, why| Err(ConfigError::Setting { setting, why });
         for (setting, address) in [("coap.listen", self.listen), ("coap.listen_tcp", self.listen_tcp)] {
             if address.is_some_and(|address| address.ip().is_unspecified()) && !config.plaintext_anywhere {
@@ -168,6 +120,21 @@ impl Coap {
         if self.sessions_max == 0 {
             return wrong("coap.sessions_max", "must be more than 0");
         }
-        config.pre_shared_keys().map(drop)
+        self.pre_shared_keys(config).map(drop)
     }
+}
+
+fn owner(entry: &KeyEntry) -> Result<PskOwner, &'static str> {
+    let key = match (&entry.key, &entry.key_hex) {
+        (Some(text), None) => text.clone().into_bytes(),
+        (None, Some(digits)) => HEXLOWER_PERMISSIVE
+            .decode(digits.trim().as_bytes())
+            .map_err(|_| "key_hex is pairs of hexadecimal digits")?,
+        _ => return Err("each has either key or key_hex"),
+    };
+    let identity = entry.identity.clone().into_bytes();
+    if !(1..=KEY_BYTES_MAX).contains(&key.len()) || !(1..=IDENTITY_BYTES_MAX).contains(&identity.len()) {
+        return Err("a key has 1 to 64 octets, and its identity 1 to 128");
+    }
+    Ok(PskOwner { identity, key: key.into(), entity: entry.entity.clone(), origin: None })
 }

@@ -1,12 +1,14 @@
 //! `[[credentials]]`: passwords, tokens and certificates of entities, in the settings and in a separate file.
 
-use super::{Config, ConfigError, KeyEntry};
+use super::{ConfigError, SharedConfig};
 use banyan_client::{EDGE_NAME, NODE_NAME};
 use banyan_http::identity::{Credential, Credentials, Secret};
 use banyan_model::Scl;
 use banyan_program::settings_sample;
 use serde::{Deserialize, Serialize};
 use std::{
+    borrow::Cow,
+    collections::HashSet,
     fs,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
@@ -38,11 +40,38 @@ impl std::fmt::Debug for CredentialEntry {
     }
 }
 
+/// A pre-shared key.
+#[derive(Clone, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct KeyEntry {
+    /// The name that its owner sends in the handshake.
+    pub identity: String,
+    /// The key as text.
+    #[serde(serialize_with = "settings_sample::hide")]
+    pub key: Option<String>,
+    /// The key in hexadecimal digits.
+    #[serde(serialize_with = "settings_sample::hide")]
+    pub key_hex: Option<String>,
+    /// Its entity: a URI or a local path.
+    pub entity: String,
+}
+
+impl std::fmt::Debug for KeyEntry {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("KeyEntry")
+            .field("identity", &self.identity)
+            .field("entity", &self.entity)
+            .finish_non_exhaustive()
+    }
+}
+
 /// `[[credentials]]` and `[[coap.keys]]` from a separate file, so that secrets can be kept apart from settings.
 #[derive(Clone, Debug)]
 pub struct FurtherCredentials {
     pub(super) file: PathBuf,
+    /// Its `[[credentials]]`.
     pub(super) credentials: Vec<CredentialEntry>,
+    /// Its `[[coap.keys]]`.
     pub(super) keys: Vec<KeyEntry>,
     stamp: Option<FileStamp>,
 }
@@ -164,21 +193,39 @@ fn incomplete_entry(text: &str) -> Option<String> {
     })
 }
 
-impl Config {
-    /// Returns these settings with new contents of the separate file, after the checks that do not need the SCL's names.
-    pub(crate) fn with_further(&self, further: FurtherCredentials) -> Result<Config, ConfigError> {
-        let config = Config { further: Some(further), ..self.clone() };
+impl SharedConfig {
+    /// Returns these settings with new contents of the separate file, unless they contradict open mode.
+    pub(crate) fn with_further(&self, further: FurtherCredentials) -> Result<SharedConfig, ConfigError> {
+        let config = SharedConfig { further: Some(further), ..self.clone() };
         config.check_open_mode()?;
-        config.devices.check(&config)?;
-        config.pre_shared_keys()?;
         Ok(config)
     }
 
+    /// Returns the ids of the scls that have a credential in these settings.
+    pub(crate) fn listed_scls(&self, scl: &Scl) -> HashSet<String> {
+        let further = self.further.iter().flat_map(|further| &further.credentials);
+        self.credentials.iter().chain(further).filter_map(|entry| scl_id(entry, scl)).collect()
+    }
+
+    /// Returns these settings without the credentials of some scls.
+    pub(crate) fn without_scls(&self, ids: &HashSet<String>, scl: &Scl) -> Cow<'_, SharedConfig> {
+        let mut config = Cow::Borrowed(self);
+        if !ids.is_empty() {
+            let SharedConfig { credentials, further, .. } = config.to_mut();
+            for entries in further.iter_mut().map(|further| &mut further.credentials).chain([credentials]) {
+                entries.retain(|entry| scl_id(entry, scl).is_none_or(|id| !ids.contains(&id)));
+            }
+        }
+        config
+    }
+
+    /// Returns true if the settings or the separate file have credentials.
     pub(super) fn lists_credentials(&self) -> bool {
         let further = self.further.as_ref().map_or(&[][..], |further| &further.credentials);
         !self.credentials.is_empty() || !further.is_empty()
     }
 
+    /// Rejects credentials in open mode.
     pub(super) fn check_open_mode(&self) -> Result<(), ConfigError> {
         if self.open && self.lists_credentials() {
             let why = "either [[credentials]] or open = true, not both";
@@ -226,7 +273,16 @@ impl Config {
         entries.iter().map(read).collect()
     }
 
+    /// Returns true if clients can present certificates.
     pub(super) fn certifies_clients(&self) -> bool {
         self.tls.as_ref().is_some_and(|tls| tls.client_ca.is_some())
+    }
+}
+
+/// Returns the id of the scl that a credential stands for.
+fn scl_id(entry: &CredentialEntry, scl: &Scl) -> Option<String> {
+    match scl.local_path(&entry.entity)?.segments() {
+        [scls, id] if scls == "scls" => Some(id.clone()),
+        _ => None,
     }
 }

@@ -1,16 +1,18 @@
 //! `[devices]`: listeners for devices that are managed by TR-069.
 
-use super::{Config, ConfigError, CredentialEntry};
-use banyan_management::mapping::{COMMAND, Mapping, POSITION, POSITION_PARTS, Row};
-use banyan_model::{ResourceType, Scl, tables::Category};
+use super::{Coap, ConfigError, CredentialEntry, SharedConfig};
+use banyan_management::{
+    lwm2m::Resources,
+    mapping::{COMMAND, Mapping, POSITION, POSITION_PARTS, Row},
+};
+use banyan_model::{ResourceType, tables::Category};
 use banyan_net::tls::certificate;
 use banyan_program::{error_chain::with_causes, settings_sample};
 use documented::DocumentedFields;
 use http::{HeaderValue, Uri};
 use serde::{Deserialize, Serialize};
 use std::{
-    borrow::Cow,
-    collections::{HashMap, HashSet},
+    collections::HashMap,
     fs,
     net::SocketAddr,
     path::{Path, PathBuf},
@@ -75,6 +77,14 @@ pub(crate) struct DeviceLogins {
 }
 
 impl DeviceLogins {
+    /// Returns the credentials that devices may have.
+    pub(crate) fn of(config: &SharedConfig) -> DeviceLogins {
+        let further = config.further.iter().flat_map(|further| &further.credentials);
+        let mut logins = DeviceLogins::default();
+        config.credentials.iter().chain(further).for_each(|entry| logins.add(entry));
+        logins
+    }
+
     /// Returns the entity of a device whose certificate has this commonName.
     pub(crate) fn entity_of_name(&self, name: &str) -> Option<String> {
         self.names.get(name).cloned().or_else(|| {
@@ -107,8 +117,14 @@ impl DeviceLogins {
     }
 }
 
+/// Returns the LwM2M resources, including those in the table `coap.resources`.
+pub(crate) fn read_resources(settings: &Coap) -> Result<Arc<Resources>, ConfigError> {
+    let Some(file) = &settings.resources else { return Ok(Arc::default()) };
+    read_table(file, |text| Resources::default().with(text)).map(Arc::new)
+}
+
 /// Reads a table of the operator.
-pub(super) fn read_table<T, E: std::error::Error + 'static>(
+fn read_table<T, E: std::error::Error + 'static>(
     file: &Path,
     parse: impl FnOnce(&str) -> Result<T, E>,
 ) -> Result<T, ConfigError> {
@@ -171,7 +187,8 @@ impl Devices {
         })
     }
 
-    pub(super) fn check(&self, config: &Config) -> Result<(), ConfigError> {
+    /// Checks the section, and its consistency with the shared settings.
+    pub(crate) fn check(&self, config: &SharedConfig) -> Result<(), ConfigError> {
         self.hooks()?;
         let wrong = |setting, why| Err(ConfigError::Setting { setting, why });
         if self.listen_tls.is_some() && config.tls.is_none() {
@@ -188,7 +205,7 @@ impl Devices {
         if self.wake_user.is_some() != self.wake_password.is_some() {
             return wrong("devices.wake_user", "wake_user and wake_password belong together");
         }
-        let logins = if self.listens() { config.device_logins() } else { DeviceLogins::default() };
+        let logins = if self.listens() { DeviceLogins::of(config) } else { DeviceLogins::default() };
         if logins.patterns.iter().any(|(_, _, entity)| !entity.contains('*')) {
             let why = "a certificate with * stands for many devices: entity needs a *, too, for the same part of the name";
             return wrong("credentials", why);
@@ -198,42 +215,6 @@ impl Devices {
             return wrong("credentials", why);
         }
         Ok(())
-    }
-}
-
-impl Config {
-    /// Returns the credentials that devices may have.
-    pub(crate) fn device_logins(&self) -> DeviceLogins {
-        let further = self.further.as_ref().map_or(&[][..], |further| &further.credentials);
-        let mut logins = DeviceLogins::default();
-        self.credentials.iter().chain(further).for_each(|entry| logins.add(entry));
-        logins
-    }
-
-    /// Returns the ids of the scls that have a credential in these settings.
-    pub(crate) fn listed_scls(&self, scl: &Scl) -> HashSet<String> {
-        let further = self.further.iter().flat_map(|further| &further.credentials);
-        self.credentials.iter().chain(further).filter_map(|entry| scl_id(entry, scl)).collect()
-    }
-
-    /// Returns these settings without the credentials of some scls.
-    pub(crate) fn without_scls(&self, ids: &HashSet<String>, scl: &Scl) -> Cow<'_, Config> {
-        let mut config = Cow::Borrowed(self);
-        if !ids.is_empty() {
-            let Config { credentials, further, .. } = config.to_mut();
-            for entries in further.iter_mut().map(|further| &mut further.credentials).chain([credentials]) {
-                entries.retain(|entry| scl_id(entry, scl).is_none_or(|id| !ids.contains(&id)));
-            }
-        }
-        config
-    }
-}
-
-/// Returns the id of the scl that a credential stands for.
-fn scl_id(entry: &CredentialEntry, scl: &Scl) -> Option<String> {
-    match scl.local_path(&entry.entity)?.segments() {
-        [scls, id] if scls == "scls" => Some(id.clone()),
-        _ => None,
     }
 }
 

@@ -1,6 +1,7 @@
 //! `[mid]`: listeners for other SCLs, and the requirements for them.
 
 use super::ConfigError;
+use crate::cluster::IvalPolicy;
 use banyan_model::security::M2mNodeId;
 use banyan_net::tls::{Certificates, ClientFiles, KeyFiles, ReloadingTls};
 use documented::DocumentedFields;
@@ -121,17 +122,6 @@ impl Default for Mid {
             plain: Vec::new(),
         }
     }
-}
-
-/// Requirements for `integrityValResults`. Default: none.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct IvalPolicy {
-    /// Refuses registrations without them.
-    pub(crate) require: bool,
-    /// Maximum difference between `secureTimeStamp` and the present, in milliseconds.
-    pub(crate) fresh_ms: Option<i64>,
-    /// Mask of the bits in `ivalResults` that must be 0.
-    pub(crate) mask: u64,
 }
 
 /// The checked settings of mId.

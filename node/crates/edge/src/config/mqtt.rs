@@ -1,6 +1,6 @@
 //! `[mqtt]`: listeners for MQTT.
 
-use super::{Config, ConfigError, millis};
+use super::{ConfigError, SharedConfig, millis};
 use banyan_binding::mqtt::{Limits, TopicRule, TopicRules};
 use documented::DocumentedFields;
 use serde::{Deserialize, Serialize};
@@ -74,6 +74,7 @@ impl Default for Mqtt {
 }
 
 impl Mqtt {
+    /// Returns true if any listener is set.
     pub(crate) fn listens(&self) -> bool {
         self.listen.or(self.listen_tls).is_some()
     }
@@ -83,13 +84,23 @@ impl Mqtt {
         if self.proxy_protocol_tls_only { is_tls } else { self.proxy_protocol }
     }
 
+    /// Returns the limits for an MQTT connection.
+    pub(crate) fn limits(&self, shared: &SharedConfig) -> Limits {
+        Limits {
+            packet_bytes_max: self.packet_bytes_max,
+            in_flight_max: self.in_flight_max,
+            packet_timeout: millis(shared.limits.body_timeout_ms),
+        }
+    }
+
     pub(crate) fn rules(&self) -> Result<TopicRules, ConfigError> {
         let renamed =
             self.topics.iter().map(|topic| TopicRule { from: topic.from.clone(), to: topic.to.clone() });
         TopicRules::new(&self.ignored_topics, &renamed.collect::<Vec<_>>()).map_err(ConfigError::Topics)
     }
 
-    pub(super) fn check(&self, config: &Config) -> Result<(), ConfigError> {
+    /// Checks the section, and its consistency with the shared settings.
+    pub(crate) fn check(&self, config: &SharedConfig) -> Result<(), ConfigError> {
         let wrong = |setting, why| Err(ConfigError::Setting { setting, why });
         self.rules()?;
         if self.listen_tls.is_some() && config.tls.is_none() {
@@ -111,17 +122,6 @@ impl Mqtt {
             return wrong("mqtt.packet_bytes_max", "must be less than limits.bodies_bytes_max");
         }
         Ok(())
-    }
-}
-
-impl Config {
-    /// Returns the limits for an MQTT connection.
-    pub(crate) fn mqtt_limits(&self) -> Limits {
-        Limits {
-            packet_bytes_max: self.mqtt.packet_bytes_max,
-            in_flight_max: self.mqtt.in_flight_max,
-            packet_timeout: millis(self.limits.body_timeout_ms),
-        }
     }
 }
 

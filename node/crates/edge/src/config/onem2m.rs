@@ -1,6 +1,6 @@
 //! `[onem2m]`: the same tree for applications of oneM2M.
 
-use super::{Config, ConfigError};
+use super::{ConfigError, SharedConfig};
 use banyan_model::onem2m::id::{self, CseNames};
 use banyan_model::onem2m::id::{NAME_RULE, is_name};
 use documented::DocumentedFields;
@@ -57,7 +57,8 @@ impl OneM2m {
         configured.or_else(host).unwrap_or_default()
     }
 
-    pub(super) fn check(&self, config: &Config) -> Result<(), ConfigError> {
+    /// Checks the section, and its consistency with the shared settings.
+    pub(crate) fn check(&self, config: &SharedConfig) -> Result<(), ConfigError> {
         let CseNames { name, id } = self.names();
         for (setting, name) in [("onem2m.name", name), ("onem2m.id", id)] {
             if !is_name(&name) {

@@ -1,7 +1,7 @@
 //! Identifies clients by the current credentials, and tells whether a credential that was accepted earlier is still valid.
 
 use super::{CredentialWatch, Guard, token_watches::TokenWatches};
-use crate::{Config, ConfigError};
+use crate::{ConfigError, config::SharedConfig};
 use banyan_http::identity::{
     Claims, CredentialRef, Credentials, Identification, Identity, OpenMode, ResolveFuture, TokenClaim,
     no_longer_valid,
@@ -63,7 +63,7 @@ impl Guard {
     }
 
     /// Returns the credentials that these settings list.
-    pub(super) fn listed(&self, config: &Config, scl: &Scl) -> Result<Credentials, ConfigError> {
+    pub(super) fn listed(&self, config: &SharedConfig, scl: &Scl) -> Result<Credentials, ConfigError> {
         Ok(self.with_tokens(config.credentials(scl.clone())?))
     }
 

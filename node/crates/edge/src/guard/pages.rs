@@ -5,7 +5,7 @@
 //! open a WebSocket or post a form without a CORS preflight, and the browser adds its certificate or saved password.
 
 use super::Guard;
-use crate::Config;
+use crate::config::SharedConfig;
 use banyan_model::{Refusal, StatusCode, Uri};
 use banyan_net::Peer;
 use http::{HeaderMap, HeaderName, header};
@@ -96,7 +96,7 @@ fn is_own(host: &str, listener: IpAddr, authorities: &[String], public_uri: Opti
     authorities.iter().map(String::as_str).chain(public).any(|own| host_of(own).eq_ignore_ascii_case(host))
 }
 
-fn is_allowed(config: &Config, authority: Option<&str>, origin: &str) -> bool {
+fn is_allowed(config: &SharedConfig, authority: Option<&str>, origin: &str) -> bool {
     let page = origin.split_once("://").map(|(_, authority)| authority);
     page.zip(authority).is_some_and(|(page, own)| page.eq_ignore_ascii_case(own))
         || config

@@ -3,7 +3,7 @@
 //! The shares belong to tenants because an SCL can act as any number of entities below it.
 
 use super::Guard;
-use crate::Config;
+use crate::config::SharedConfig;
 use banyan_metrics::Counter;
 use banyan_model::{Entity, Path, ResponsePrimitive, StatusCode};
 use banyan_net::{FairPermit, FairPool, tenant};
@@ -24,7 +24,7 @@ pub(super) struct Pools {
 type Grant = Result<FairPermit, Box<ResponsePrimitive>>;
 
 impl Pools {
-    pub(super) fn new(config: &Config) -> Pools {
+    pub(super) fn new(config: &SharedConfig) -> Pools {
         let limits = &config.limits;
         // In open mode all MQTT clients have the same identity.
         let is_unlimited = config.open || limits.identity_watches_max == 0;

@@ -5,7 +5,8 @@
 
 use super::Guard;
 use crate::{
-    Config, ConfigError,
+    ConfigError,
+    config::SharedConfig,
     config::{FileStamp, FurtherCredentials},
 };
 use banyan_model::Scl;
@@ -36,7 +37,7 @@ struct Reloader {
 
 impl Guard {
     /// Returns the settings with the current contents of the `--credentials` file, and their changes.
-    pub(crate) fn credentials(&self) -> watch::Receiver<Arc<Config>> {
+    pub(crate) fn credentials(&self) -> watch::Receiver<Arc<SharedConfig>> {
         self.reloaded.subscribe()
     }
 
@@ -60,6 +61,7 @@ impl Guard {
         let further = FurtherCredentials::read(file)?;
         let entries = further.entries();
         let config = self.config.with_further(further)?;
+        (self.reload_check)(&config)?;
         let removed = self.removed_devices.lock();
         if let Some(identity) = self.identity.get() {
             identity.listed.send_replace(Arc::new(self.listed(&config.without_scls(&removed, scl), scl)?));

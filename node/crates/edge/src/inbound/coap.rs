@@ -1,25 +1,28 @@
 //! Devices and applications that speak CoAP, and devices of LwM2M at the same ports (docs/coap.md).
 //!
 //! `keys` and `identity` know who asks, `tree` answers as the listeners of HTTP do, and `observe` keeps observers up to date.
+//! `management` passes the requests of managed devices on.
 
 mod identity;
 mod keys;
+mod management;
 mod observe;
 mod revocations;
 mod tree;
 
+pub(crate) use management::{Management, ManagementServer};
+
 use super::{
     ClusterContext, EdgeContext, Inbound, Port, StartError,
-    devices::{LwM2m, REMOVED, Removals},
+    devices::{REMOVED, Removals},
 };
 use crate::{
-    Config,
     cluster::Revocable,
-    config::millis,
+    config::{Coap, millis},
+    metrics::{Metrics, coap::CoapMetrics},
     outbound::{Delivery, Outbound},
 };
 use banyan_binding::coap::{Answer, Code, DtlsListener, Limits, Link, Message, Request, Server, Service};
-use banyan_management::lwm2m::Resources;
 use banyan_model::Path;
 use banyan_net::{Budget, Channel, NewConnection, Plain};
 use banyan_proto::v1::{DeliveryJob, EdgeAbility, delivery_job::What};
@@ -51,11 +54,12 @@ const RECEIVE_BUFFER_BYTES: usize = 4 << 20;
 const BLOCKS_SHARE: usize = 4;
 
 /// The listeners of `[coap]`.
-pub(crate) struct Coap {
+pub(crate) struct CoapListeners {
+    settings: Coap,
+    metrics: Arc<CoapMetrics>,
     udp: Option<DatagramPort>,
     dtls: Option<DatagramPort>,
     tcp: Option<Port>,
-    resources: Arc<Resources>,
     door: Arc<Door>,
     server: Option<Arc<Server>>,
     revocations: Option<Arc<Revocations>>,
@@ -68,13 +72,15 @@ struct DatagramPort {
 }
 
 /// Answers requests once the cluster is known. Until then devices get silence, and repeat them.
-#[derive(Default)]
-struct Door(OnceLock<Arc<Services>>);
+struct Door {
+    management: Arc<dyn Management>,
+    services: OnceLock<Arc<Services>>,
+}
 
 struct Services {
     tree: Arc<Tree>,
     observers: Arc<Observers>,
-    lwm2m: Arc<LwM2m>,
+    management: Box<dyn ManagementServer>,
 }
 
 /// Does the jobs of nodes for peers whose way is known here.
@@ -84,29 +90,30 @@ struct Jobs {
     plain: Option<(Arc<Server>, Arc<UdpSocket>)>,
 }
 
-impl Coap {
-    pub(crate) fn bind(config: &Config, resources: Arc<Resources>) -> Result<Coap, StartError> {
-        let settings = &config.coap;
-        Ok(Coap {
+impl CoapListeners {
+    /// Binds the ports and registers the metrics.
+    pub(crate) fn bind(
+        settings: &Coap,
+        management: Arc<dyn Management>,
+        metrics: &Metrics,
+    ) -> Result<CoapListeners, StartError> {
+        let strangers = Arc::clone(&metrics.strangers);
+        Ok(CoapListeners {
+            settings: settings.clone(),
+            metrics: metrics.register(CoapMetrics { strangers, ..CoapMetrics::default() }),
             udp: DatagramPort::bind("coap.listen", settings.listen)?,
             dtls: DatagramPort::bind("coap.listen_dtls", settings.listen_dtls)?,
             tcp: Port::bind("coap.listen_tcp", settings.listen_tcp)?,
-            resources,
-            door: Arc::default(),
+            door: Arc::new(Door { management, services: OnceLock::new() }),
             server: None,
             revocations: None,
         })
     }
 
-    /// Returns the addresses of its ports for UDP, each with the name of its setting.
-    pub(crate) fn datagram_addresses(&self) -> Vec<(&'static str, SocketAddr)> {
-        self.udp.iter().chain(&self.dtls).map(|port| (port.setting, port.address)).collect()
-    }
-
     /// Keeps the ports for UDP open after the stop. A balancer sends to them until it learns that the edge is not ready, and some
     /// devices give up for good at a closed port.
     fn linger(&self, edge: &EdgeContext, tasks: &mut JoinSet<()>) {
-        let time = millis(edge.config.coap.linger_ms);
+        let time = millis(self.settings.linger_ms);
         for port in self.udp.iter().chain(&self.dtls) {
             let socket = Arc::clone(&port.socket);
             let stop = edge.stop.clone();
@@ -140,41 +147,50 @@ impl DatagramPort {
     }
 }
 
-impl Inbound for Coap {
+impl Inbound for CoapListeners {
     fn ports(&self) -> Vec<&Port> {
         self.tcp.iter().collect()
     }
 
+    fn datagram_addresses(&self) -> Vec<(&'static str, SocketAddr)> {
+        self.udp.iter().chain(&self.dtls).map(|port| (port.setting, port.address)).collect()
+    }
+
     fn serve(&mut self, edge: &EdgeContext, tasks: &mut JoinSet<()>) -> Result<(), StartError> {
-        let EdgeContext { config, metrics, stop, .. } = edge;
-        if !config.coap.listens() {
+        let EdgeContext { config, stop, .. } = edge;
+        let (settings, metrics) = (&self.settings, &self.metrics);
+        if !settings.listens() {
             return Ok(());
         }
         for DatagramPort { setting, address, .. } in self.udp.iter().chain(&self.dtls) {
             info!(%address, "{setting} takes CoAP");
         }
         let limits = Limits {
-            block_bytes: config.coap.block_bytes,
+            block_bytes: settings.block_bytes,
             body_bytes_max: config.limits.body_bytes_max,
             in_flight_max: config.limits.in_flight_max + config.limits.polls_max,
             source_messages_per_second: config.limits.source_requests_per_second,
         };
         let budget =
             Budget::new((config.limits.bodies_bytes_max / BLOCKS_SHARE).max(config.limits.body_bytes_max));
-        let server =
-            Server::new(Arc::clone(&self.door) as _, limits, budget, Arc::clone(&metrics.coap.messages));
+        let server = Server::new(Arc::clone(&self.door) as _, limits, budget, Arc::clone(&metrics.messages));
         let removals = Arc::new(Removals::new(edge.client.clone()));
         let mut dtls = None;
         let mut sessions = None;
         if let Some(port) = &self.dtls {
             let mut credentials = edge.guard.credentials();
-            let keys = Arc::new(Keys::new(edge, &credentials.borrow_and_update())?);
+            let keys = Arc::new(Keys::new(
+                edge,
+                settings.clone(),
+                Arc::clone(metrics),
+                &credentials.borrow_and_update(),
+            )?);
             let listener = DtlsListener::new(
                 Arc::clone(&port.socket),
                 Arc::clone(&keys) as _,
-                config.coap.sessions_max,
+                settings.sessions_max,
                 config.limits.handshakes_per_second,
-                metrics.coap.sessions.clone(),
+                metrics.sessions.clone(),
             )?;
             let keyed = KeyedSessions::new(keys, Arc::clone(&listener), Arc::clone(&removals));
             let following = Arc::clone(&keyed).follow(credentials);
@@ -219,14 +235,14 @@ impl Inbound for Coap {
 
     fn open(&mut self, edge: &EdgeContext, cluster: &ClusterContext) -> Vec<Box<dyn Outbound>> {
         let (Some(server), Some(revocations)) = (&self.server, &self.revocations) else { return Vec::new() };
-        let tree = Arc::new(Tree::new(edge, cluster, Arc::clone(&revocations.removals)));
+        let tree = Arc::new(Tree::new(&self.settings, edge, cluster, Arc::clone(&revocations.removals)));
         let port = |port: &Option<DatagramPort>| port.as_ref().map(|port| port.address.port());
         let services = Arc::new(Services {
-            observers: Observers::start(Arc::clone(&tree), edge, cluster),
-            lwm2m: LwM2m::new(edge, cluster, Arc::clone(&self.resources), port(&self.udp), port(&self.dtls)),
+            observers: Observers::start(Arc::clone(&tree), self.settings.block_bytes, edge, cluster),
+            management: self.door.management.open(edge, cluster, port(&self.udp), port(&self.dtls)),
             tree,
         });
-        if self.door.0.set(Arc::clone(&services)).is_err() {
+        if self.door.services.set(Arc::clone(&services)).is_err() {
             error!("the door was open already");
         }
         let plain = self.udp.as_ref().map(|port| (Arc::clone(server), Arc::clone(&port.socket)));
@@ -262,17 +278,21 @@ fn serve_tcp(port: Port, server: &Arc<Server>, edge: &EdgeContext, tasks: &mut J
 impl Service for Door {
     fn call<'a>(&'a self, request: Request, link: &'a Link) -> BoxFuture<'a, Option<Answer>> {
         Box::pin(async move {
-            let Services { tree, observers, lwm2m } = &**self.0.get()?;
+            let Services { tree, observers, management } = &**self.services.get()?;
             let entity = tree.proved_entity(link);
             if is_removed(tree, link).await? {
                 let name = entity.map(|entity| entity.0).unwrap_or_default();
-                let rejection =
-                    lwm2m.refuse(name.rsplit('/').next().unwrap_or_default(), link, Code::FORBIDDEN, REMOVED);
+                let rejection = management.reject(
+                    name.rsplit('/').next().unwrap_or_default(),
+                    link,
+                    Code::FORBIDDEN,
+                    REMOVED,
+                );
                 let link = link.clone();
                 return Some(Answer { on_sent: Some(Box::new(move || link.close())), ..rejection });
             }
-            if LwM2m::is_meant(&request.message) {
-                return Box::pin(lwm2m.answer(request.message, link, entity)).await;
+            if self.management.handles(&request.message) {
+                return management.respond(request.message, link, entity).await;
             }
             if Observers::is_meant(&request.message) {
                 return Some(Box::pin(observers.answer(request.message, link, entity)).await);
@@ -282,14 +302,14 @@ impl Service for Door {
     }
 
     fn needs_silence(&self, request: &Message) -> bool {
-        LwM2m::is_meant(request)
+        self.management.handles(request)
     }
 
     fn notified<'a>(&'a self, notification: Message, link: &'a Link) -> BoxFuture<'a, bool> {
         Box::pin(async move {
-            let Some(services) = self.0.get() else { return false };
+            let Some(services) = self.services.get() else { return false };
             is_removed(&services.tree, link).await == Some(false)
-                && services.lwm2m.notified(notification, link, services.tree.proved_entity(link)).await
+                && services.management.notified(notification, link, services.tree.proved_entity(link)).await
         })
     }
 }
@@ -314,7 +334,7 @@ impl Outbound for Jobs {
             if let Some(What::Wake(scl)) = &job.what {
                 let device = Path::parse(scl).unwrap_or_default();
                 return match self.services.tree.removals.is_removed(&device).await {
-                    Ok(false) => self.services.lwm2m.wake(job.job, scl),
+                    Ok(false) => self.services.management.wake(job.job, scl),
                     Ok(true) => Delivery::failed(job.job, REMOVED.to_owned(), "undeliverable"),
                     Err(error) => Delivery::failed(job.job, error.to_string(), "failed"),
                 };

@@ -31,10 +31,9 @@ mod wake;
 mod writer;
 
 pub(crate) use listeners::DeviceListeners;
-pub(crate) use lwm2m::LwM2m;
 pub(crate) use removals::{REMOVED, Removals};
 
-use crate::{guard::Guard, metrics::Metrics};
+use crate::{guard::Guard, metrics::devices::DeviceMetrics};
 use banyan_client::Client;
 use banyan_http::{Response, Service};
 use banyan_management::{
@@ -106,7 +105,7 @@ pub(crate) struct Devices {
     pub(crate) writer: Arc<Writer>,
     pub(crate) dm: DmSessions,
     results: Results,
-    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) metrics: Arc<DeviceMetrics>,
 }
 
 impl Devices {
@@ -129,7 +128,7 @@ impl Devices {
         peer: &Peer,
     ) -> Response {
         if self.writer.is_full() {
-            self.metrics.devices.full.inc();
+            self.metrics.sessions.full.inc();
             return try_later("too many devices at once");
         }
         let Authenticated { device, proof, is_new_password } =
@@ -151,7 +150,7 @@ impl Devices {
         trace.add_received(text);
         let (is_broken, memory) = self.sessions.supersede(&device);
         if is_broken {
-            self.metrics.devices.broken.inc();
+            self.metrics.sessions.broken.inc();
         }
         let software = inform
             .parameters
@@ -197,7 +196,7 @@ impl Devices {
             return try_later("the end of a command could not be stored");
         }
         let Some(cookie) = self.sessions.begin(new, peer.address) else {
-            self.metrics.devices.full.inc();
+            self.metrics.sessions.full.inc();
             return try_later("too many devices at once");
         };
         let events: Vec<&str> = inform.events.iter().map(|event| event.code.as_str()).collect();
@@ -243,7 +242,7 @@ impl Devices {
     }
 
     fn record_revoked_session(&self, device: &Path) {
-        self.metrics.devices.refused.inc();
+        self.metrics.sessions.refused.inc();
         info!(%device, "a session ends: its credential is no longer valid");
     }
 
@@ -304,7 +303,7 @@ impl Devices {
             {
                 // Without an answer the device reports it again in its next session.
                 warn!(device = %open.device, why, "a session ends: the end of a command was not stored");
-                self.metrics.devices.unstored.inc();
+                self.metrics.sessions.unstored.inc();
                 return plain(StatusCode::INTERNAL_SERVER_ERROR, "the result could not be stored");
             }
             step = match step {

@@ -19,9 +19,8 @@ mod sessions;
 
 use super::{ClusterContext, EdgeContext, Inbound, Port, StartError, web::WebService};
 use crate::{
-    Config,
     cluster::Revocable,
-    config::{ValidatedMid, millis},
+    config::{self, ValidatedMid, millis},
     metrics::CountingService,
     outbound::Outbound,
 };
@@ -45,6 +44,7 @@ const BOOTSTRAP_LABEL: &str = "EXPORTER-ETSI-TC-M2M-Bootstrap";
 
 /// The listeners of `[mid]`.
 pub(crate) struct Mid {
+    config: config::Mid,
     settings: ValidatedMid,
     psk: Option<Port>,
     bootstrap: Option<Port>,
@@ -63,13 +63,14 @@ struct OpenMid {
 }
 
 impl Mid {
-    pub(crate) fn bind(config: &Config, settings: ValidatedMid) -> Result<Mid, StartError> {
+    pub(crate) fn bind(config: &config::Mid, settings: ValidatedMid) -> Result<Mid, StartError> {
         Ok(Mid {
+            config: config.clone(),
             settings,
-            psk: Port::bind("mid.listen_psk", config.mid.listen_psk)?,
-            bootstrap: Port::bind("mid.listen_bootstrap", config.mid.listen_bootstrap)?,
-            tls: Port::bind("mid.listen_tls", config.mid.listen_tls)?,
-            plain: Port::bind("mid.listen_plain", config.mid.listen_plain)?,
+            psk: Port::bind("mid.listen_psk", config.listen_psk)?,
+            bootstrap: Port::bind("mid.listen_bootstrap", config.listen_bootstrap)?,
+            tls: Port::bind("mid.listen_tls", config.listen_tls)?,
+            plain: Port::bind("mid.listen_plain", config.listen_plain)?,
             open: None,
         })
     }
@@ -81,7 +82,7 @@ impl Inbound for Mid {
     }
 
     fn serve(&mut self, edge: &EdgeContext, tasks: &mut JoinSet<()>) -> Result<(), StartError> {
-        let config = &edge.config.mid;
+        let config = &self.config;
         let [by_session, by_address] =
             edge.with_request_counters("mId", [WebService::default(), WebService::default()]);
         let sessions = Sessions::new(Duration::from_secs(config.max_session_age_s));

@@ -20,10 +20,16 @@ mod turns;
 mod writer;
 
 use super::{ClusterContext, EdgeContext, Inbound, Port, StartError};
-use crate::{Config, cluster::Forwarder, config::millis, guard::Guard, metrics::Metrics, outbound::Outbound};
+use crate::{
+    cluster::Forwarder,
+    config::{Mqtt, millis},
+    guard::Guard,
+    metrics::{Metrics, mqtt::MqttMetrics},
+    outbound::Outbound,
+};
 use banyan_binding::mqtt::{Limits, TopicRules};
 use banyan_http::identity::Identity;
-use banyan_net::{Acceptor, Budget, Channel, Plain, Proxied};
+use banyan_net::{Acceptor, Budget, Channel, Plain, Proxied, RefusalCounters};
 use clients::Clients;
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{sync::SetOnce, task::JoinSet};
@@ -35,7 +41,9 @@ use writer::{Outcome, Sender, Writer};
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The listeners of `[mqtt]`.
-pub(crate) struct Mqtt {
+pub(crate) struct MqttListeners {
+    settings: Mqtt,
+    metrics: Arc<MqttMetrics>,
     plain: Option<Port>,
     tls: Option<Port>,
     rules: TopicRules,
@@ -53,7 +61,9 @@ struct Service {
     plain_address: Option<SocketAddr>,
     guard: Arc<Guard>,
     clients: Arc<Clients>,
-    metrics: Arc<Metrics>,
+    metrics: Arc<MqttMetrics>,
+    /// Counts what the shared limits reject.
+    refused: Arc<RefusalCounters>,
     stop: CancellationToken,
     /// Parts that exist once the cluster is known.
     cluster: SetOnce<Arc<Cluster>>,
@@ -75,7 +85,7 @@ struct Cluster {
 impl Service {
     /// Counts what became of a message.
     fn count(&self, sender: &Sender, topic: &str, outcome: &Outcome) {
-        let messages = &self.metrics.mqtt.messages;
+        let messages = &self.metrics.messages;
         let counter = match outcome {
             Outcome::Stored => &messages.stored,
             Outcome::Repeated => &messages.repeated,
@@ -95,14 +105,16 @@ impl Service {
     /// Tells the operator that something was refused.
     fn report(&self, sender: &Sender, topic: &str, why: &str) {
         let Sender { client, id, peer, .. } = sender;
-        self.metrics.mqtt.refusals.add(&client.entity.0, id, peer.address, topic, why);
+        self.metrics.refusals.add(&client.entity.0, id, peer.address, topic, why);
     }
 }
 
-impl Mqtt {
-    pub(crate) fn bind(config: &Config) -> Result<Mqtt, StartError> {
-        let settings = &config.mqtt;
-        Ok(Mqtt {
+impl MqttListeners {
+    /// Binds the ports and registers the metrics.
+    pub(crate) fn bind(settings: &Mqtt, metrics: &Metrics) -> Result<MqttListeners, StartError> {
+        Ok(MqttListeners {
+            settings: settings.clone(),
+            metrics: metrics.register(MqttMetrics::default()),
             plain: Port::bind("mqtt.listen", settings.listen)?,
             tls: Port::bind("mqtt.listen_tls", settings.listen_tls)?,
             rules: settings.rules()?,
@@ -111,24 +123,25 @@ impl Mqtt {
     }
 }
 
-impl Inbound for Mqtt {
+impl Inbound for MqttListeners {
     fn ports(&self) -> Vec<&Port> {
         self.plain.iter().chain(&self.tls).collect()
     }
 
     fn serve(&mut self, edge: &EdgeContext, tasks: &mut JoinSet<()>) -> Result<(), StartError> {
         let EdgeContext { config, metrics, stop, .. } = edge;
-        if !config.mqtt.listens() {
+        if !self.settings.listens() {
             return Ok(());
         }
         let service = Arc::new(Service {
-            limits: config.mqtt_limits(),
+            limits: self.settings.limits(config),
             login_timeout: millis(config.limits.header_timeout_ms),
-            subscriptions_max: config.mqtt.subscriptions_max,
-            plain_address: config.mqtt.listen,
+            subscriptions_max: self.settings.subscriptions_max,
+            plain_address: self.settings.listen,
             guard: Arc::clone(&edge.guard),
-            clients: Arc::new(Clients::new(Arc::clone(metrics))),
-            metrics: Arc::clone(metrics),
+            clients: Arc::new(Clients::new(Arc::clone(&self.metrics))),
+            metrics: Arc::clone(&self.metrics),
+            refused: Arc::clone(&metrics.refused),
             stop: stop.clone(),
             cluster: SetOnce::new(),
         });
@@ -139,7 +152,7 @@ impl Inbound for Mqtt {
             let (Some(port), Some(mut channel)) = (port, channel) else { continue };
             info!(address = %port.address, "{} takes MQTT", port.setting);
             let mut acceptor = edge.acceptor();
-            let is_proxied = config.mqtt.is_proxied(channel.shakes_hands());
+            let is_proxied = self.settings.is_proxied(channel.shakes_hands());
             if is_proxied {
                 channel = Arc::new(Proxied(channel));
                 // All connections come from the balancer.
@@ -167,7 +180,7 @@ impl Inbound for Mqtt {
             identity: Arc::clone(&cluster.identity),
             is_open: edge.config.open,
             rules: self.rules.clone(),
-            writer: Arc::new(Writer::new(forwarder, cluster, edge)),
+            writer: Arc::new(Writer::new(forwarder, cluster, edge, Arc::clone(&self.metrics))),
             guard: Arc::clone(&edge.guard),
             client: edge.client.clone(),
             budget: cluster.budget(),

@@ -23,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 
 /// The listener `admin`. It stops after all others, so that operators see the end of an edge.
 pub(crate) struct Operator {
+    settings: banyan_console::Config,
     port: Option<Port>,
     /// People who may sign in to the console; `None` if there is no console.
     people: Option<People>,
@@ -39,7 +40,14 @@ impl Operator {
         stopped: CancellationToken,
     ) -> Result<Operator, StartError> {
         let port = Port::bind("admin", config.admin)?;
-        Ok(Operator { port, people, door: Arc::default(), recorder: Arc::default(), stopped })
+        Ok(Operator {
+            settings: config.console.clone(),
+            port,
+            people,
+            door: Arc::default(),
+            recorder: Arc::default(),
+            stopped,
+        })
     }
 
     /// Returns the console's record of requests, if there is a console.
@@ -57,7 +65,7 @@ impl Inbound for Operator {
         let Some(port) = self.port.take() else { return Ok(()) };
         let console = self.people.take().map(|people| {
             let door = Arc::clone(&self.door);
-            Console::new(&edge.config.console, people, door, edge.client.clone(), Arc::clone(&self.recorder))
+            Console::new(&self.settings, people, door, edge.client.clone(), Arc::clone(&self.recorder))
         });
         let service = Admin {
             client: edge.client.clone(),

@@ -1,16 +1,15 @@
 //! Applications over HTTP: mIa, or dIa at a gateway.
 
-mod onem2m;
+pub(crate) mod onem2m;
 mod service;
 mod welcome;
 
-pub(crate) use service::{WebService, cluster_unknown};
+pub(crate) use service::{HttpApi, WebService, cluster_unknown};
 
 use super::{ClusterContext, EdgeContext, Inbound, Port, StartError, cors::Cors};
 use crate::{Config, metrics::CountingService, outbound::Outbound};
 use banyan_model::primitive::ReferencePoint;
 use banyan_net::{Channel, Plain};
-use onem2m::Notifier;
 use std::sync::Arc;
 use tokio::task::JoinSet;
 
@@ -53,8 +52,9 @@ impl Inbound for Web {
     }
 
     fn open(&mut self, edge: &EdgeContext, cluster: &ClusterContext) -> Vec<Box<dyn Outbound>> {
-        let Some(service) = &self.service else { return Vec::new() };
-        let cse = service.service.open_with_onem2m(edge, cluster, Arc::clone(&cluster.identity));
-        cse.into_iter().map(|cse| Box::new(Notifier(cse)) as Box<dyn Outbound>).collect()
+        if let Some(service) = &self.service {
+            service.service.open_for_applications(edge, cluster, Arc::clone(&cluster.identity));
+        }
+        Vec::new()
     }
 }

@@ -1,11 +1,12 @@
 //! Messages of MQTT clients, and a list of those that were refused, for `banyan ctl edges`: in version 3.1.1 nobody else
 //! learns that a message was dropped.
 
-use banyan_metrics::{Histogram, counters};
+use crate::metrics::{ProtocolMetrics, Totals};
+use banyan_metrics::{Histogram, Page, counters};
 use banyan_program::clock;
-use banyan_proto::v1::MqttRefusal;
+use banyan_proto::v1::{EdgeReport, MqttRefusal};
 use parking_lot::Mutex;
-use std::{collections::HashMap, net::SocketAddr};
+use std::{collections::HashMap, fmt, net::SocketAddr};
 use tracing::{debug, warn};
 
 /// Most entries in the list; a further one takes the place of the oldest.
@@ -45,6 +46,41 @@ counters! {
         given_up = "given_up",
         /// Longer than the subscriber allows.
         too_long = "too_long",
+    }
+}
+
+impl ProtocolMetrics for MqttMetrics {
+    fn write(&self, page: &mut Page<'_>) -> fmt::Result {
+        page.counts(
+            "edge_mqtt_messages",
+            "Messages that MQTT clients published, by result.",
+            "result",
+            self.messages.all(),
+        )?;
+        page.counts(
+            "edge_mqtt_deliveries",
+            "Messages to MQTT subscribers, by result.",
+            "result",
+            self.deliveries.all(),
+        )?;
+        page.histogram(
+            "edge_mqtt_message_seconds",
+            "How long it took until they were acknowledged.",
+            &self.times,
+        )
+    }
+
+    fn add_totals(&self, totals: &mut Totals) {
+        let MessageCounters { stored, repeated, ignored, refused, lost } = &self.messages;
+        totals.refused += refused.get();
+        totals.failed += lost.get();
+        totals.requests +=
+            [stored, repeated, ignored, refused, lost].iter().map(|count| count.get()).sum::<u64>();
+        totals.add_times(&self.times);
+    }
+
+    fn add_to_report(&self, report: &mut EdgeReport) {
+        report.mqtt_refusals = self.refusals.list();
     }
 }
 

@@ -48,7 +48,7 @@ impl Reporter {
     pub(super) async fn next(&mut self) {
         self.ticks.tick().await;
         self.history.add(milliseconds(clock::since_1970()), self.metrics.totals());
-        self.newest.send_replace(EdgeReport {
+        let mut report = EdgeReport {
             host: self.host.clone(),
             listen: self.listen.clone(),
             release: env!("CARGO_PKG_VERSION").to_owned(),
@@ -56,8 +56,10 @@ impl Reporter {
             connections: self.metrics.connections(),
             minutes: self.history.minutes(),
             refused_devices: self.metrics.strangers.list(),
-            mqtt_refusals: self.metrics.mqtt.refusals.list(),
-        });
+            ..EdgeReport::default()
+        };
+        self.metrics.protocols().iter().for_each(|protocol| protocol.add_to_report(&mut report));
+        self.newest.send_replace(report);
     }
 }
 

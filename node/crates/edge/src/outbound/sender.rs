@@ -1,7 +1,7 @@
 //! Does the jobs of nodes that every edge can do: sends notifies and requests by HTTP.
 
 use super::{Delivery, post};
-use crate::config::{Config, millis};
+use crate::config::{SharedConfig, millis};
 use banyan_binding::coap::CoapTransport;
 use banyan_codec::Edition;
 use banyan_http::{Caller, Client, ClientConfig, Relay, UPLINK_TIMEOUT, Uplink};
@@ -41,7 +41,7 @@ pub(crate) struct Sender {
 impl Sender {
     /// Creates a sender. `admin` is this edge's own admin port, which contacts must not reach.
     pub(crate) fn new(
-        config: &Config,
+        config: &SharedConfig,
         admin: Option<SocketAddr>,
         contact_tls: Option<Arc<tls::ClientConfig>>,
         uplink: Option<Arc<dyn Uplink>>,

@@ -1,6 +1,12 @@
 //! The pre-shared keys of DTLS: those of the settings, those of `banyan ctl device add`, and the connection keys of SCLs.
 
-use crate::{Config, ConfigError, guard::Guard, inbound::EdgeContext, metrics::Metrics};
+use crate::{
+    ConfigError,
+    config::{Coap, SharedConfig},
+    guard::Guard,
+    inbound::EdgeContext,
+    metrics::coap::CoapMetrics,
+};
 use banyan_binding::coap::{KeyFuture, PskLookup, PskOwner};
 use banyan_client::Client;
 use banyan_http::identity::device_key;
@@ -14,20 +20,27 @@ use tracing::warn;
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
 pub(super) struct Keys {
+    pub(super) settings: Coap,
     /// The keys of the settings and of the credentials file, by their identities.
     pub(super) listed: RwLock<HashMap<Vec<u8>, PskOwner>>,
     guard: Arc<Guard>,
     client: Client,
-    metrics: Arc<Metrics>,
+    metrics: Arc<CoapMetrics>,
 }
 
 impl Keys {
-    pub(super) fn new(edge: &EdgeContext, config: &Config) -> Result<Keys, ConfigError> {
+    pub(super) fn new(
+        edge: &EdgeContext,
+        settings: Coap,
+        metrics: Arc<CoapMetrics>,
+        config: &SharedConfig,
+    ) -> Result<Keys, ConfigError> {
         Ok(Keys {
-            listed: RwLock::new(config.pre_shared_keys()?),
+            listed: RwLock::new(settings.pre_shared_keys(config)?),
+            settings,
             guard: Arc::clone(&edge.guard),
             client: edge.client.clone(),
-            metrics: Arc::clone(&edge.metrics),
+            metrics,
         })
     }
 
@@ -85,7 +98,7 @@ impl PskLookup for Keys {
     fn refused(&self, identity: &[u8], peer: SocketAddr, why: &str) {
         let id = stranger(identity);
         warn!(identity = ?id.serial_number, source = %peer, why, "a handshake of DTLS was refused");
-        self.metrics.coap.handshakes_refused.inc();
+        self.metrics.handshakes_refused.inc();
         self.metrics.strangers.add(&id, &id.serial_number, peer, &format!("DTLS: {why}"));
     }
 

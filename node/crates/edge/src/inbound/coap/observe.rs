@@ -57,12 +57,17 @@ pub(super) struct Observers {
 }
 
 impl Observers {
-    pub(super) fn start(tree: Arc<Tree>, edge: &EdgeContext, cluster: &ClusterContext) -> Arc<Observers> {
+    pub(super) fn start(
+        tree: Arc<Tree>,
+        block_bytes: usize,
+        edge: &EdgeContext,
+        cluster: &ClusterContext,
+    ) -> Arc<Observers> {
         let observers = Arc::new(Observers {
             tree,
             guard: Arc::clone(&edge.guard),
             contacts: cluster.contacts.clone(),
-            block_bytes: edge.config.coap.block_bytes,
+            block_bytes,
             observations: Mutex::new(LruCache::sparse(OBSERVERS_MAX)),
             absences: Absences::new(),
             waiting_jobs: Semaphore::new((edge.config.egress.slots as usize).div_ceil(WAITING_SHARE)),

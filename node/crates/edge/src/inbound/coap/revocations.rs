@@ -1,7 +1,7 @@
 //! Closes the DTLS sessions whose keys are revoked or leave the credentials file, and those of removed devices.
 
 use super::keys::Keys;
-use crate::{Config, cluster::Revocable, inbound::devices::Removals};
+use crate::{cluster::Revocable, config::SharedConfig, inbound::devices::Removals};
 use banyan_binding::coap::{DtlsListener, PskOwner};
 use banyan_client::keys::{Closure, Closures};
 use futures_util::{StreamExt, future::BoxFuture, stream};
@@ -53,14 +53,14 @@ impl KeyedSessions {
     }
 
     /// Closes the sessions of listed keys that become invalid, until it is dropped.
-    pub(super) async fn follow(self: Arc<Self>, credentials: watch::Receiver<Arc<Config>>) {
+    pub(super) async fn follow(self: Arc<Self>, credentials: watch::Receiver<Arc<SharedConfig>>) {
         tokio::join!(self.follow_file(credentials), self.follow_removals());
     }
 
     /// Applies each new version of the credentials file.
-    async fn follow_file(&self, mut credentials: watch::Receiver<Arc<Config>>) {
+    async fn follow_file(&self, mut credentials: watch::Receiver<Arc<SharedConfig>>) {
         while credentials.changed().await.is_ok() {
-            let listed = match credentials.borrow_and_update().pre_shared_keys() {
+            let listed = match self.keys.settings.pre_shared_keys(&credentials.borrow_and_update()) {
                 Ok(listed) => listed,
                 Err(error) => {
                     warn!(%error, "the DTLS keys in the credentials file are invalid; the previous keys remain in use");

@@ -3,6 +3,7 @@
 use super::identity::{LinkIdentity, PROVED};
 use crate::{
     cluster::Forwarder,
+    config::Coap,
     inbound::{ClusterContext, EdgeContext, devices::Removals, web::WebService},
     metrics::CountingService,
 };
@@ -39,20 +40,21 @@ pub(super) struct Requester {
 }
 
 impl Tree {
-    pub(super) fn new(edge: &EdgeContext, cluster: &ClusterContext, removals: Arc<Removals>) -> Tree {
+    pub(super) fn new(
+        settings: &Coap,
+        edge: &EdgeContext,
+        cluster: &ClusterContext,
+        removals: Arc<Removals>,
+    ) -> Tree {
         let scl = cluster.scl().clone();
         let identity: Arc<dyn Identity> =
             Arc::new(LinkIdentity { scl: scl.clone(), credentials: Arc::clone(&cluster.identity) });
         let [for_applications, for_scls] =
             edge.with_request_counters("CoAP", [WebService::default(), WebService::default()]);
-        for_applications.service.open_with_onem2m(edge, cluster, Arc::clone(&identity));
+        for_applications.service.open_for_applications(edge, cluster, Arc::clone(&identity));
         for_scls.service.open(cluster.binding(Arc::clone(&identity)).over(ReferencePoint::Mid));
-        let sources = edge
-            .config
-            .coap
-            .plain
-            .iter()
-            .map(|known| (known.source.to_canonical(), scl.entity(&known.entity)));
+        let sources =
+            settings.plain.iter().map(|known| (known.source.to_canonical(), scl.entity(&known.entity)));
         Tree {
             sources: sources.collect(),
             scl,

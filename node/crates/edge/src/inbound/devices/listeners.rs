@@ -2,17 +2,20 @@
 
 use super::{
     ConnectionRequests, DatagramPort, Devices, Hooks, Locator, Logins, Registry, Results, Sessions, Writer,
-    old_devices::DeviceTls,
+    lwm2m::LwM2mSetup, old_devices::DeviceTls,
 };
 use crate::{
-    Config, ConfigError,
+    ConfigError,
     cluster::Revocable,
-    config::millis,
+    config::SharedConfig,
+    config::{self, Coap, millis},
+    inbound::coap::Management,
     inbound::{ClusterContext, EdgeContext, Inbound, Port, StartError},
+    metrics::{Metrics, devices::DeviceMetrics},
     outbound::Outbound,
 };
 use banyan_http::{Client as HttpClient, ClientConfig};
-use banyan_management::mapping::Mapping;
+use banyan_management::{lwm2m::Resources, mapping::Mapping};
 use banyan_net::{
     Channel, Plain,
     tls::{KeyFiles, OldSuites},
@@ -25,6 +28,8 @@ const TLS_SETTING: &str = "devices.listen_tls";
 
 /// The listeners for managed devices.
 pub(crate) struct DeviceListeners {
+    settings: config::Devices,
+    metrics: Arc<DeviceMetrics>,
     mapping: Arc<Mapping>,
     plain: Option<Port>,
     tls: Option<Port>,
@@ -41,8 +46,12 @@ struct Accounts {
 }
 
 impl DeviceListeners {
-    pub(crate) async fn bind(config: &Config, mapping: Arc<Mapping>) -> Result<DeviceListeners, StartError> {
-        let settings = &config.devices;
+    /// Binds the ports and registers the metrics.
+    pub(crate) async fn bind(
+        settings: &config::Devices,
+        mapping: Arc<Mapping>,
+        metrics: &Metrics,
+    ) -> Result<DeviceListeners, StartError> {
         let plain = Port::bind("devices.listen", settings.listen)?;
         let tls = Port::bind(TLS_SETTING, settings.listen_tls)?;
         let login = settings.wake_user.clone().zip(settings.wake_password.clone());
@@ -55,7 +64,23 @@ impl DeviceListeners {
             }
         };
         let datagrams = datagrams.map(Arc::new);
-        Ok(DeviceListeners { mapping, plain, tls, datagrams, hooks: None, accounts: None })
+        let strangers = Arc::clone(&metrics.strangers);
+        let metrics = metrics.register(DeviceMetrics { strangers, ..DeviceMetrics::default() });
+        Ok(DeviceListeners {
+            settings: settings.clone(),
+            metrics,
+            mapping,
+            plain,
+            tls,
+            datagrams,
+            hooks: None,
+            accounts: None,
+        })
+    }
+
+    /// Returns LwM2M for the CoAP listeners with these settings.
+    pub(crate) fn lwm2m(&self, settings: &Coap, resources: Arc<Resources>) -> Arc<dyn Management> {
+        Arc::new(LwM2mSetup { settings: settings.clone(), resources, metrics: Arc::clone(&self.metrics) })
     }
 }
 
@@ -70,32 +95,33 @@ impl Inbound for DeviceListeners {
     }
 
     fn serve(&mut self, edge: &EdgeContext, tasks: &mut JoinSet<()>) -> Result<(), StartError> {
-        let EdgeContext { config, client, metrics, .. } = edge;
+        let EdgeContext { config, client, .. } = edge;
+        let (settings, metrics) = (&self.settings, &self.metrics);
         let tls = edge.contact_tls.clone();
         let hook_client = HttpClient::new(ClientConfig { tls, ..ClientConfig::default() });
-        self.hooks = Some(Arc::new(Hooks { client: hook_client, addresses: config.devices.hooks()? }));
+        self.hooks = Some(Arc::new(Hooks { client: hook_client, addresses: settings.hooks()? }));
         let Some(datagrams) = self.datagrams.clone() else { return Ok(()) };
         let registry = Arc::new(Registry::new(client.clone()));
         let logins =
             Arc::new(Logins::new(edge.guard.credentials(), Arc::clone(&registry), Arc::clone(metrics)));
-        let sessions = Arc::new(Sessions::new(config.devices.direct));
+        let sessions = Arc::new(Sessions::new(settings.direct));
         let manager = Arc::new(Devices {
             client: client.clone(),
             timeout: millis(config.request_timeout_ms),
             guard: Arc::clone(&edge.guard),
-            plain_address: config.devices.listen,
+            plain_address: settings.listen,
             logins: Arc::clone(&logins),
             mapping: Arc::clone(&self.mapping),
-            takes_datagrams: config.devices.listen_udp.is_some(),
+            takes_datagrams: settings.listen_udp.is_some(),
             writer: Writer::new(client.clone(), Arc::clone(&sessions), Arc::clone(metrics)),
             sessions,
-            dm: (&config.devices).into(),
-            results: Results::new(edge),
+            dm: settings.into(),
+            results: Results::new(edge, Arc::clone(metrics)),
             metrics: Arc::clone(metrics),
         });
         tasks.spawn(datagrams.serve(edge.stop.clone()));
-        let is_old = config.devices.old_suites;
-        let with_tls = old_suites(config)?.or(edge.tls_of(TLS_SETTING));
+        let is_old = settings.old_suites;
+        let with_tls = old_suites(config, is_old)?.or(edge.tls_of(TLS_SETTING));
         let with_tls = with_tls.map(|channel| Arc::new(DeviceTls::new(channel, is_old)) as Arc<dyn Channel>);
         let without_tls: Arc<dyn Channel> = Arc::new(Plain);
         for (port, channel) in [(self.plain.take(), Some(without_tls)), (self.tls.take(), with_tls)] {
@@ -120,7 +146,7 @@ impl Inbound for DeviceListeners {
                 client: edge.client.clone(),
                 scl: cluster.scl().clone(),
                 hooks: Arc::clone(hooks),
-                metrics: Arc::clone(&edge.metrics),
+                metrics: Arc::clone(&self.metrics),
             }));
         }
         if let (Some(Accounts { logins, .. }), Some(datagrams)) = (&self.accounts, &self.datagrams) {
@@ -129,7 +155,7 @@ impl Inbound for DeviceListeners {
                 logins: Arc::clone(logins),
                 datagrams: Arc::clone(datagrams),
                 hooks: Arc::clone(hooks),
-                metrics: Arc::clone(&edge.metrics),
+                metrics: Arc::clone(&self.metrics),
             }));
         }
         outbounds
@@ -137,8 +163,8 @@ impl Inbound for DeviceListeners {
 }
 
 /// Returns the channel for devices with old cipher suites, if it is wanted.
-fn old_suites(config: &Config) -> Result<Option<Arc<dyn Channel>>, ConfigError> {
-    let Some(files) = config.tls.as_ref().filter(|_| config.devices.old_suites) else { return Ok(None) };
+fn old_suites(config: &SharedConfig, is_wanted: bool) -> Result<Option<Arc<dyn Channel>>, ConfigError> {
+    let Some(files) = config.tls.as_ref().filter(|_| is_wanted) else { return Ok(None) };
     let keys = KeyFiles { certificate: files.certificate.clone(), key: files.key.clone() };
     let read = if files.is_optional_at(TLS_SETTING) {
         OldSuites::with_optional_certificate

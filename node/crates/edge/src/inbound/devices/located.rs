@@ -8,7 +8,7 @@ use super::{
     stored::{Tree, check_status},
 };
 use crate::{
-    metrics::Metrics,
+    metrics::devices::DeviceMetrics,
     outbound::{Delivery, Outbound},
 };
 use banyan_client::Client;
@@ -35,7 +35,7 @@ pub(crate) struct Locator {
     pub(crate) client: Client,
     pub(crate) scl: Scl,
     pub(crate) hooks: Arc<Hooks>,
-    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) metrics: Arc<DeviceMetrics>,
 }
 
 impl Outbound for Locator {

@@ -5,7 +5,7 @@ use super::{
     registry::{Password, RegisteredDevice},
     try_later,
 };
-use crate::{Config, config::DeviceLogins, metrics::Metrics};
+use crate::{config::DeviceLogins, config::SharedConfig, metrics::devices::DeviceMetrics};
 use banyan_client::RequestError;
 use banyan_http::{Response, identity::certificate_alias};
 use banyan_management::{
@@ -84,15 +84,15 @@ impl Certificate {
 /// Users with their passwords and devices.
 struct Accounts {
     /// The settings that they come from.
-    config: Arc<Config>,
+    config: Arc<SharedConfig>,
     logins: DeviceLogins,
     /// Users by the paths of their devices.
     users: HashMap<String, String>,
 }
 
 impl Accounts {
-    fn new(config: Arc<Config>) -> Arc<Accounts> {
-        let logins = config.device_logins();
+    fn new(config: Arc<SharedConfig>) -> Arc<Accounts> {
+        let logins = DeviceLogins::of(&config);
         let device = |(user, (_, entity)): (&String, &(String, String))| {
             entity.find("/scls/").map(|at| (entity[at..].to_owned(), user.clone()))
         };
@@ -104,7 +104,7 @@ impl Accounts {
 /// The devices that may log in.
 pub(crate) struct Logins {
     /// The settings with the current contents of the credentials file.
-    config: watch::Receiver<Arc<Config>>,
+    config: watch::Receiver<Arc<SharedConfig>>,
     accounts: Mutex<Arc<Accounts>>,
     /// Further devices, which the cluster knows.
     registry: Arc<Registry>,
@@ -113,14 +113,14 @@ pub(crate) struct Logins {
     /// True if Basic is accepted without TLS.
     plaintext: bool,
     nonces: Nonces,
-    metrics: Arc<Metrics>,
+    metrics: Arc<DeviceMetrics>,
 }
 
 impl Logins {
     pub(crate) fn new(
-        config: watch::Receiver<Arc<Config>>,
+        config: watch::Receiver<Arc<SharedConfig>>,
         registry: Arc<Registry>,
-        metrics: Arc<Metrics>,
+        metrics: Arc<DeviceMetrics>,
     ) -> Logins {
         // Every stranger gets a nonce, so its key must not come from the passwords: they could be guessed by it.
         let nonces = Nonces::new(&rand::random::<[u8; 32]>());
@@ -204,7 +204,7 @@ impl Logins {
         }
         let is_removed = self.is_removed(device).await?;
         if is_removed {
-            self.metrics.devices.refused.inc();
+            self.metrics.sessions.refused.inc();
             warn!(%device, %source, why = REMOVED, "the login of a device was refused");
         }
         Ok(!is_removed)
@@ -347,7 +347,7 @@ impl Logins {
                 None => "unknown user",
             },
         };
-        self.metrics.devices.refused.inc();
+        self.metrics.sessions.refused.inc();
         warn!(user = login.user(), source = %peer.address, why, "the login of a device was refused");
         Err(ProofFailure::Refused(user(), why))
     }
@@ -394,7 +394,7 @@ impl Logins {
     fn device_of_entity(&self, scl: &Scl, entity: &str) -> Result<Path, ProofFailure> {
         let path = scl.local_path(&scl.entity(entity).0).filter(is_device);
         path.ok_or_else(|| {
-            self.metrics.devices.refused.inc();
+            self.metrics.sessions.refused.inc();
             warn!(entity, "a device's credential is for no scl");
             ProofFailure::Other(plain(StatusCode::FORBIDDEN, "this credential is for no scl").into())
         })
@@ -425,7 +425,7 @@ impl Logins {
                 None => "unknown user",
             },
         };
-        self.metrics.devices.refused.inc();
+        self.metrics.sessions.refused.inc();
         warn!(user, why, "an unknown device wants to log in by OMA DM");
         self.metrics.strangers.add(&dm_device(user), user, source, why);
         Ok(Vec::new())

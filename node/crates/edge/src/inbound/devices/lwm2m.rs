@@ -6,16 +6,19 @@
 
 mod bootstrap;
 mod commands;
+mod management;
 mod registrations;
 mod session;
 mod values;
+
+pub(crate) use management::LwM2mSetup;
 
 use super::{Results, Sessions, Writer, stored::Tree};
 use crate::{
     config::millis,
     guard::Guard,
     inbound::{ClusterContext, EdgeContext},
-    metrics::Metrics,
+    metrics::devices::DeviceMetrics,
     outbound::Delivery,
 };
 use banyan_binding::coap::{Answer, Code, Link, Message, TransferLimits, option};
@@ -51,7 +54,7 @@ pub(crate) struct LwM2m {
     results: Results,
     writer: Arc<Writer>,
     resources: Arc<Resources>,
-    metrics: Arc<Metrics>,
+    metrics: Arc<DeviceMetrics>,
     /// Fetches firmware for devices that cannot.
     files: HttpClient,
     budget: Budget,
@@ -98,20 +101,21 @@ struct Contact {
 
 impl LwM2m {
     /// Creates the server behind the ports for plain UDP and for DTLS.
-    pub(crate) fn new(
+    fn new(
+        setup: &LwM2mSetup,
         edge: &EdgeContext,
         cluster: &ClusterContext,
-        resources: Arc<Resources>,
         plain_port: Option<u16>,
         secure_port: Option<u16>,
     ) -> Arc<LwM2m> {
-        let EdgeContext { config, client, metrics, .. } = edge;
+        let EdgeContext { config, client, .. } = edge;
+        let LwM2mSetup { settings, resources, metrics } = setup;
         let authority = Uri::parse(&cluster.public_uri).map_or("", |uri| uri.authority);
         let public_host = authority
             .rsplit_once(':')
             .filter(|_| !authority.ends_with(']'))
             .map_or(authority, |(host, _)| host);
-        let host = config.coap.public_host.as_deref().unwrap_or(public_host);
+        let host = settings.public_host.as_deref().unwrap_or(public_host);
         let memory = Memory {
             devices: LruCache::sparse(DEVICES_MAX),
             addresses: LruCache::sparse(DEVICES_MAX),
@@ -121,18 +125,18 @@ impl LwM2m {
             client: client.clone(),
             guard: Arc::clone(&edge.guard),
             scl: cluster.scl().clone(),
-            results: Results::new(edge),
+            results: Results::new(edge, Arc::clone(metrics)),
             writer: Writer::new(client.clone(), Arc::new(Sessions::new(false)), Arc::clone(metrics)),
-            resources,
+            resources: Arc::clone(resources),
             metrics: Arc::clone(metrics),
             files: cluster.contacts.clone(),
             budget: cluster.budget(),
             limits: TransferLimits {
-                block_bytes: config.coap.block_bytes,
+                block_bytes: settings.block_bytes,
                 answer_bytes_max: ANSWER_BYTES_MAX,
                 timeout: ANSWER_WITHIN,
             },
-            awake: millis(config.coap.awake_ms),
+            awake: millis(settings.awake_ms),
             is_open: config.open,
             plain_uri: plain_port.map(|port| format!("coap://{host}:{port}")),
             secure_uri: secure_port.map(|port| format!("coaps://{host}:{port}")),
@@ -142,12 +146,7 @@ impl LwM2m {
         })
     }
 
-    /// Returns true for a request to one of the addresses of LwM2M.
-    pub(crate) fn is_meant(request: &Message) -> bool {
-        request.value(option::URI_PATH).is_some_and(|first| matches!(&first[..], b"rd" | b"bs" | b"dp"))
-    }
-
-    /// Answers such a request. `entity`: what its key or its address has proved.
+    /// Answers a request. `entity`: what its key or its address has proved.
     pub(crate) async fn answer(
         self: &Arc<Self>,
         request: Message,

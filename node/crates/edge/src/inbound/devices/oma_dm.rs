@@ -290,7 +290,7 @@ impl Devices {
             Err(why) => {
                 // Without an answer the device reports it again in its next session.
                 warn!(device = %open.device, why, "a session ends: the cluster did not answer");
-                self.metrics.devices.unstored.inc();
+                self.metrics.sessions.unstored.inc();
                 plain(StatusCode::SERVICE_UNAVAILABLE, "try again later")
             }
         }
@@ -345,7 +345,7 @@ impl Devices {
         }
         self.metrics.strangers.add(&dm_device(&open.user), &open.user, open.connection, why);
         if !std::mem::replace(&mut open.is_refused, true) {
-            self.metrics.devices.refused.inc();
+            self.metrics.sessions.refused.inc();
             warn!(user = open.user, source = %open.connection, why, "the login of a device was refused");
         }
     }
@@ -418,7 +418,7 @@ impl Devices {
         if !reply.is_last {
             open.last_used = Instant::now();
             if !self.dm.open.lock().put(open) {
-                self.metrics.devices.full.inc();
+                self.metrics.sessions.full.inc();
                 return plain(StatusCode::SERVICE_UNAVAILABLE, "too many devices at once");
             }
         }

@@ -1,7 +1,7 @@
 //! Records what a session does to its device before it happens, and stores the results.
 
 use super::{CREDENTIALS, commands, now, stored::Tree, trace::Trace};
-use crate::{config::millis, inbound::EdgeContext, metrics::Metrics};
+use crate::{config::millis, inbound::EdgeContext, metrics::devices::DeviceMetrics};
 use banyan_client::Client;
 use banyan_management::edit::Outcome;
 use banyan_model::{Path, Scl, Timestamp, query::DeviceState};
@@ -14,13 +14,13 @@ pub(super) struct Results {
     client: Client,
     /// Time limit for requests to the tree.
     pub(super) timeout: Duration,
-    metrics: Arc<Metrics>,
+    metrics: Arc<DeviceMetrics>,
 }
 
 impl Results {
-    pub(super) fn new(edge: &EdgeContext) -> Results {
+    pub(super) fn new(edge: &EdgeContext, metrics: Arc<DeviceMetrics>) -> Results {
         let timeout = millis(edge.config.request_timeout_ms);
-        Results { client: edge.client.clone(), timeout, metrics: Arc::clone(&edge.metrics) }
+        Results { client: edge.client.clone(), timeout, metrics }
     }
 
     pub(super) fn deadline(&self) -> Instant {
@@ -87,7 +87,7 @@ impl Results {
                     let fault =
                         command_end.fault.as_ref().map(|fault| format!("{} {}", fault.code, fault.text));
                     info!(%device, command = command_end.key, fault, "a command has ended");
-                    self.metrics.device_commands.count(command_end.fault.is_none());
+                    self.metrics.commands.count(command_end.fault.is_none());
                     commands::end(
                         &self.client,
                         &mgmt_objs,

@@ -4,7 +4,7 @@ mod failures;
 
 use super::{DATAGRAM_SCHEME, DatagramPort, Hooks, Logins, hooks::HookError};
 use crate::{
-    metrics::Metrics,
+    metrics::devices::DeviceMetrics,
     outbound::{Delivery, Outbound},
 };
 use banyan_http::{Client, SendError};
@@ -35,7 +35,7 @@ pub(crate) struct ConnectionRequests {
     pub(crate) datagrams: Arc<DatagramPort>,
     /// For devices with a telephone number.
     pub(crate) hooks: Arc<Hooks>,
-    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) metrics: Arc<DeviceMetrics>,
 }
 
 /// Reason why a device was not asked.

@@ -2,7 +2,7 @@
 //! others wait for their turn, and further devices are told to come later.
 
 use super::{Sessions, stored::Tree};
-use crate::metrics::Metrics;
+use crate::metrics::devices::DeviceMetrics;
 use banyan_client::Client;
 use banyan_management::{
     cwmp::{ObjectReport, TableReport},
@@ -71,7 +71,7 @@ impl From<Statement> for News {
 pub(crate) struct Writer {
     client: Client,
     sessions: Arc<Sessions>,
-    metrics: Arc<Metrics>,
+    metrics: Arc<DeviceMetrics>,
     permits: Semaphore,
     /// Number of the newest unwritten statement of each device.
     newest: Mutex<HashMap<Path, u64>>,
@@ -79,7 +79,7 @@ pub(crate) struct Writer {
 }
 
 impl Writer {
-    pub(crate) fn new(client: Client, sessions: Arc<Sessions>, metrics: Arc<Metrics>) -> Arc<Writer> {
+    pub(crate) fn new(client: Client, sessions: Arc<Sessions>, metrics: Arc<DeviceMetrics>) -> Arc<Writer> {
         let permits = Semaphore::new(WRITING_MAX);
         let newest = Mutex::default();
         let count = AtomicU64::default();
@@ -128,14 +128,14 @@ impl Writer {
         match result {
             Ok(()) => self.record_stored(statement),
             Err(why) => {
-                self.metrics.devices.unstored.inc();
+                self.metrics.sessions.unstored.inc();
                 warn!(%device, why, "what a device says of itself was not stored");
             }
         }
     }
 
     fn record_stored(&self, statement: &Statement) {
-        self.metrics.devices.done.inc();
+        self.metrics.sessions.done.inc();
         if let Some(software) = &statement.described_software {
             self.sessions.record_description(&statement.device, software);
         }

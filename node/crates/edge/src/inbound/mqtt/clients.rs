@@ -1,7 +1,7 @@
 //! Clients that are connected here, by entity and client id. A client has one connection: a new one takes the place of the
 //! old one, whose will comes before the new one is let in.
 
-use crate::metrics::Metrics;
+use crate::metrics::mqtt::MqttMetrics;
 use parking_lot::Mutex;
 use std::{
     collections::HashMap,
@@ -31,7 +31,7 @@ pub(super) type ClientKey = (String, String);
 /// The connected clients.
 pub(super) struct Clients {
     state: Mutex<State>,
-    metrics: Arc<Metrics>,
+    metrics: Arc<MqttMetrics>,
 }
 
 #[derive(Default)]
@@ -71,7 +71,7 @@ pub(super) struct Seat {
 }
 
 impl Clients {
-    pub(super) fn new(metrics: Arc<Metrics>) -> Clients {
+    pub(super) fn new(metrics: Arc<MqttMetrics>) -> Clients {
         Clients { state: Mutex::default(), metrics }
     }
 
@@ -79,7 +79,7 @@ impl Clients {
     pub(super) async fn enter(self: &Arc<Self>, key: ClientKey, address: SocketAddr, is_clean: bool) -> Seat {
         if let Some((rival, conflicts)) = self.rival(&key) {
             let why = format!("the client id connects again and again, also from {}", rival.ip());
-            self.metrics.mqtt.refusals.add(&key.0, &key.1, address, "", &why);
+            self.metrics.refusals.add(&key.0, &key.1, address, "", &why);
             sleep((PAUSE_FIRST * 2_u32.saturating_pow(conflicts - 1)).min(PAUSE_MAX)).await;
         }
         let (seat, older) = self.sit(key, address);

@@ -54,7 +54,7 @@ pub(super) async fn log_in(
         Err(refusal) => {
             // Without a password, the user may be a token.
             let user = login.user.as_deref().filter(|_| login.password.is_some()).unwrap_or_default();
-            service.metrics.mqtt.refusals.add(user, &login.client_id, address, "", refusal.why());
+            service.metrics.refusals.add(user, &login.client_id, address, "", refusal.why());
             link.connection.refuse(&refusal);
             link.end().await;
             None
@@ -66,7 +66,7 @@ pub(super) async fn log_in(
 async fn read_login(service: &Service, link: Link, peer: &Peer) -> Option<(Link, Option<Login>)> {
     let check = |headers: &HeaderMap| {
         service.guard.check_page(service.plain_address, peer, headers).map_err(|refusal| {
-            service.metrics.mqtt.refusals.add("", "", peer.address, "", &refusal.info);
+            service.metrics.refusals.add("", "", peer.address, "", &refusal.info);
             refusal.info
         })
     };

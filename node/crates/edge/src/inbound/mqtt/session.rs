@@ -228,7 +228,7 @@ impl Session {
         };
         let _ = timeout(FINISH_TIMEOUT, finishing).await;
         for _ in 0..self.pending.len() {
-            self.service.metrics.mqtt.messages.lost.inc();
+            self.service.metrics.messages.lost.inc();
         }
         if let Ending::Closed(closing, _) = ending {
             self.link.connection.close(closing);
@@ -278,7 +278,7 @@ impl Session {
                 self.link.connection.resume(Instant::now());
             }
             if last != Reading::WithoutMemory && reading == Reading::WithoutMemory {
-                self.service.metrics.refused.bodies.inc();
+                self.service.refused.bodies.inc();
             }
             last = reading;
             let step = tokio::select! {
@@ -474,7 +474,7 @@ impl Session {
         if let Some((container, payload)) = unstored {
             self.subscriptions.expect_no_more(&container, &payload);
         }
-        self.service.metrics.mqtt.times.took(arrived.elapsed());
+        self.service.metrics.times.took(arrived.elapsed());
         self.service.count(&self.sender, &topic, &outcome);
         let refusal = match &outcome {
             Outcome::Revoked(_) => return false,
@@ -529,7 +529,7 @@ impl Session {
             if !connection.may_deliver(subscription.qos)
                 && let Some(topic) = connection.give_up()
             {
-                self.service.metrics.mqtt.deliveries.given_up.inc();
+                self.service.metrics.deliveries.given_up.inc();
                 let why =
                     "the client acknowledges newer messages, but not this one: it may be too large for it";
                 self.service.report(&self.sender, &topic, why);
@@ -548,9 +548,9 @@ impl Session {
                 subscription: subscription.identifier,
             };
             if connection.deliver(&delivery) {
-                self.service.metrics.mqtt.deliveries.sent.inc();
+                self.service.metrics.deliveries.sent.inc();
             } else {
-                self.service.metrics.mqtt.deliveries.too_long.inc();
+                self.service.metrics.deliveries.too_long.inc();
                 self.service.report(&self.sender, &topic, "the message is longer than its subscriber allows");
             }
         }
@@ -597,6 +597,6 @@ async fn publish(
     let storing = cluster.writer.store(sender, &path, is_own, &message, false);
     match timeout(FINISH_TIMEOUT, storing).await {
         Ok(outcome) => service.count(sender, &message.topic, &outcome),
-        Err(_) => drop(service.metrics.mqtt.messages.lost.inc()),
+        Err(_) => drop(service.metrics.messages.lost.inc()),
     }
 }

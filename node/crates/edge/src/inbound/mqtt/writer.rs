@@ -7,6 +7,7 @@ use crate::{
     cluster::Forwarder,
     guard::CredentialWatch,
     inbound::{ClusterContext, EdgeContext},
+    metrics::mqtt::MqttMetrics,
 };
 use banyan_binding::mqtt::{Client, Message, MessageRefusal, RefusalCause, value};
 use banyan_http::Handler;
@@ -15,7 +16,7 @@ use banyan_model::{
     StatusCode, Value, primitive::ReferencePoint,
 };
 use banyan_net::Peer;
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 use tokio::time::sleep;
 
 /// Pause before the next attempt if the cluster does not say how long.
@@ -33,6 +34,7 @@ const DELETED: &str = "the client's application was deleted while it was connect
 /// Stores messages in the tree.
 pub(super) struct Writer {
     forwarder: Forwarder,
+    metrics: Arc<MqttMetrics>,
     scl: Scl,
     point: ReferencePoint,
 }
@@ -61,8 +63,13 @@ pub(super) enum Outcome {
 }
 
 impl Writer {
-    pub(super) fn new(forwarder: Forwarder, cluster: &ClusterContext, edge: &EdgeContext) -> Writer {
-        Writer { forwarder, scl: cluster.scl().clone(), point: edge.point }
+    pub(super) fn new(
+        forwarder: Forwarder,
+        cluster: &ClusterContext,
+        edge: &EdgeContext,
+        metrics: Arc<MqttMetrics>,
+    ) -> Writer {
+        Writer { forwarder, metrics, scl: cluster.scl().clone(), point: edge.point }
     }
 
     pub(super) fn scl(&self) -> &Scl {
@@ -217,7 +224,7 @@ impl Writer {
             if attempt == ATTEMPTS_UNREPORTED {
                 let Sender { client, id, peer, .. } = sender;
                 let why = format!("delayed: {}", answer.info);
-                self.forwarder.metrics.mqtt.refusals.add(&client.entity.0, id, peer.address, "", &why);
+                self.metrics.refusals.add(&client.entity.0, id, peer.address, "", &why);
             }
         }
     }

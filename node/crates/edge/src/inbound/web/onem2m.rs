@@ -4,6 +4,7 @@
 
 mod address;
 mod answer;
+mod api;
 mod descendants;
 mod head;
 mod later;
@@ -18,12 +19,13 @@ mod references;
 mod result;
 mod write;
 
-pub(super) use notify::Notifier;
+pub(crate) use api::OneM2mApi;
 
 use crate::{
     cluster::Forwarder,
     config,
     inbound::{ClusterContext, EdgeBinding},
+    metrics::onem2m::OneM2mCounters,
 };
 use address::Address;
 use answer::{Answer, Code};
@@ -45,7 +47,7 @@ use tokio::sync::Semaphore;
 const CALLING_MAX: usize = 1_024;
 
 /// The tree in the words of oneM2M.
-pub(in crate::inbound) struct Cse {
+struct Cse {
     names: CseNames,
     /// The name of the service provider, without its slashes.
     provider: String,
@@ -53,6 +55,7 @@ pub(in crate::inbound) struct Cse {
     /// Scheme and authority at which others reach it.
     public_uri: String,
     forwarder: Forwarder,
+    counters: Arc<OneM2mCounters>,
     /// Client for the targets of notifications.
     contacts: Client,
     calling: Arc<Semaphore>,
@@ -76,13 +79,14 @@ struct Call {
 }
 
 impl Cse {
-    pub(super) fn new(settings: &config::OneM2m, cluster: &ClusterContext) -> Cse {
+    fn new(settings: &config::OneM2m, counters: Arc<OneM2mCounters>, cluster: &ClusterContext) -> Cse {
         let demands_proof = cluster.identity.is_proved();
         Cse {
             names: settings.names(),
             provider: settings.provider_name(&cluster.public_uri),
             scl: cluster.scl().clone(),
             public_uri: cluster.public_uri.clone(),
+            counters,
             forwarder: cluster.forwarder().clone(),
             contacts: cluster.contacts.clone(),
             calling: Arc::new(Semaphore::new(CALLING_MAX)),
@@ -95,7 +99,7 @@ impl Cse {
     }
 
     /// Returns true for a request of oneM2M: by its headers, or by an address that ETSI M2M does not have.
-    pub(super) fn is_meant<B>(&self, request: &Request<B>) -> bool {
+    fn is_meant<B>(&self, request: &Request<B>) -> bool {
         let path = request.uri().path();
         let is_below_scl_base =
             path.strip_prefix(&self.scl.base).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
@@ -108,7 +112,7 @@ impl Cse {
     }
 
     /// Answers a request, within the limits of the binding for ETSI M2M.
-    pub(super) async fn respond(
+    async fn respond(
         self: &Arc<Cse>,
         binding: &EdgeBinding,
         request: Request<RequestBody>,
@@ -116,7 +120,7 @@ impl Cse {
     ) -> Response {
         let (parts, body) = request.into_parts();
         let answer = self.answer(binding, &parts, body, peer).await.unwrap_or_else(|refusal| refusal);
-        self.forwarder.metrics.onem2m.count(answer.code.number);
+        self.counters.count(answer.code.number);
         answer.into_response(&parts.headers)
     }
 

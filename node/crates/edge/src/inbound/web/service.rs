@@ -1,6 +1,6 @@
 //! The resource tree over HTTP, for all listeners that offer it.
 
-use super::{onem2m::Cse, welcome};
+use super::welcome;
 use crate::{
     guard::host_header,
     inbound::{ClusterContext, EdgeBinding, EdgeContext, cors::Cors},
@@ -8,7 +8,8 @@ use crate::{
 use banyan_http::{Binding, RequestBody, Response, Service, identity::Identity, refusal};
 use banyan_model::{ResponsePrimitive, Scl, StatusCode};
 use banyan_net::Peer;
-use http::{HeaderName, HeaderValue, Request, uri::Authority};
+use futures_util::future::BoxFuture;
+use http::{Request, uri::Authority};
 use hyper::body::Incoming;
 use std::{
     net::SocketAddr,
@@ -21,6 +22,23 @@ use tracing::error;
 /// Time that a request waits for the cluster to be found.
 const FOUND_WITHIN: Duration = Duration::from_secs(1);
 
+/// A further API for the resource tree, at the listeners of ETSI M2M.
+pub(crate) trait HttpApi: Send + Sync {
+    /// Returns true if the request is for this API.
+    fn handles(&self, request: &Request<RequestBody>) -> bool;
+
+    /// Responds to such a request, within the limits of `binding`.
+    fn respond<'a>(
+        &'a self,
+        binding: &'a EdgeBinding,
+        request: Request<RequestBody>,
+        peer: &'a Peer,
+    ) -> BoxFuture<'a, Response>;
+
+    /// Adds the API's own status code to the rejection of a foreign web page.
+    fn mark_forbidden(&self, response: &mut Response);
+}
+
 /// Passes requests to a binding, once the cluster is known.
 #[derive(Default)]
 pub(crate) struct WebService {
@@ -29,7 +47,7 @@ pub(crate) struct WebService {
     cors: Cors,
     /// The listener without TLS, if browsers may reach the service there.
     listener: Option<SocketAddr>,
-    onem2m: OnceLock<Arc<Cse>>,
+    apis: OnceLock<Vec<Arc<dyn HttpApi>>>,
 }
 
 impl WebService {
@@ -38,19 +56,15 @@ impl WebService {
         WebService { cors, listener, ..WebService::default() }
     }
 
-    /// Lets the requests of applications in. Returns the CSE that answers those of oneM2M, if the settings want one.
-    pub(in crate::inbound) fn open_with_onem2m(
+    /// Lets the requests of applications in, including those for the further APIs.
+    pub(crate) fn open_for_applications(
         &self,
         edge: &EdgeContext,
         cluster: &ClusterContext,
         identity: Arc<dyn Identity>,
-    ) -> Option<Arc<Cse>> {
-        let settings = &edge.config.onem2m;
-        let cse = settings
-            .enabled
-            .then(|| Arc::clone(self.onem2m.get_or_init(|| Arc::new(Cse::new(settings, cluster)))));
+    ) {
+        self.apis.get_or_init(|| cluster.apis.clone());
         self.open(cluster.binding(identity).over(edge.point));
-        cse
     }
 
     /// Lets requests in.
@@ -81,13 +95,10 @@ impl WebService {
         let page = self.cors.allowed(request.headers());
         // An edge that has just started finds the cluster in a moment.
         let mut response = match timeout(FOUND_WITHIN, self.binding.wait()).await {
-            Ok(binding) => match (self.answer_early(binding, &request, peer), self.onem2m.get()) {
+            Ok(binding) => match (self.answer_early(binding, &request, peer), self.api_for(&request)) {
                 (Some(answer), _) => answer,
-                // Boxed, so that a request of ETSI M2M does not carry the size of this future.
-                (None, Some(cse)) if cse.is_meant(&request) => {
-                    Box::pin(cse.respond(binding, request, peer)).await
-                }
-                (None, _) => binding.respond(request, peer).await,
+                (None, Some(api)) => api.respond(binding, request, peer).await,
+                (None, None) => binding.respond(request, peer).await,
             },
             Err(_) => cluster_unknown(&request),
         };
@@ -108,11 +119,10 @@ impl WebService {
         let guard = &binding.handler().guard;
         let authority =
             request.uri().authority().map(Authority::as_str).or_else(|| host_header(request.headers()));
-        let is_onem2m = || self.onem2m.get().is_some_and(|cse| cse.is_meant(request));
         // In ETSI M2M a foreign host addresses another SCL, unless `targetID` leads back to this one.
         let is_for_other_scl = || {
             let has_target_id = request.uri().query().is_some_and(|query| query.contains("targetID="));
-            !binding.scl().authorities.is_empty() && !has_target_id && !is_onem2m()
+            !binding.scl().authorities.is_empty() && !has_target_id && self.api_for(request).is_none()
         };
         let mut rejection =
             guard.check_host(self.listener, peer, authority).err().filter(|_| !is_for_other_scl());
@@ -122,12 +132,14 @@ impl WebService {
         }
         let Some(rejection) = rejection else { return welcome::answer(request, binding.scl()) };
         let mut response = refusal(request, rejection);
-        if is_onem2m() {
-            response
-                .headers_mut()
-                .insert(HeaderName::from_static("x-m2m-rsc"), HeaderValue::from_static("4103"));
+        if let Some(api) = self.api_for(request) {
+            api.mark_forbidden(&mut response);
         }
         Some(response)
+    }
+
+    fn api_for(&self, request: &Request<RequestBody>) -> Option<&dyn HttpApi> {
+        self.apis.get()?.iter().map(Arc::as_ref).find(|api| api.handles(request))
     }
 }
 

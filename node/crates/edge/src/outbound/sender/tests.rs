@@ -47,10 +47,10 @@ async fn subscriber() -> (String, Arc<Subscriber>) {
 }
 
 fn sender() -> Sender {
-    sender_of(&Config::default())
+    sender_of(&SharedConfig::default())
 }
 
-fn sender_of(config: &Config) -> Sender {
+fn sender_of(config: &SharedConfig) -> Sender {
     let scl = Scl {
         id: "nscl".to_owned(),
         base: "/m2m".to_owned(),
@@ -250,7 +250,7 @@ async fn text_is_sent_as_text_where_the_setting_says_so() {
         What::Answer(convert::response_to_bytes(&answer)),
     ] {
         for text_content in [false, true] {
-            let sender = sender_of(&Config { text_content, ..Config::default() });
+            let sender = sender_of(&SharedConfig { text_content, ..SharedConfig::default() });
             let Delivery { result, .. } = sender.deliver(job(format!("{uri}/204"), what.clone())).await;
             assert_eq!(result.http_status, 204);
             let (_, body) = subscriber.last_request.lock().expect("no panic").take().expect("a request");

@@ -35,7 +35,7 @@ impl LwM2m {
             let Ok(_permit) = server.permits.try_acquire() else { return };
             match server.write_account(&link).await {
                 Ok(()) => {
-                    server.metrics.coap.lwm2m.bootstrapped.inc();
+                    server.metrics.lwm2m.bootstrapped.inc();
                     info!(endpoint, source = %link.address(), "a device was bootstrapped");
                 }
                 Err(why) => warn!(endpoint, source = %link.address(), why, "a device was not bootstrapped"),

@@ -39,7 +39,7 @@ impl LwM2m {
             Err(why) => return Ok(self.refuse(&registration.endpoint, link, Code::FORBIDDEN, why)),
         };
         if self.permits.available_permits() == 0 || self.writer.is_full() {
-            self.metrics.devices.full.inc();
+            self.metrics.sessions.full.inc();
             return Err("too many devices at once".to_owned());
         }
         if !self.store_registration(&path, &registration, link).await? {
@@ -55,7 +55,7 @@ impl LwM2m {
             self.store_registration(&path, &registration, link).await?;
         }
         info!(device = %path, endpoint = registration.endpoint, source = %link.address(), "a device has registered by LwM2M");
-        self.metrics.coap.lwm2m.registered.inc();
+        self.metrics.lwm2m.registered.inc();
         self.metrics.strangers.remove(&stranger(&registration.endpoint), link.address());
         let mut response = Message::new(Code::CREATED);
         response.add(option::LOCATION_PATH, "rd");
@@ -82,7 +82,7 @@ impl LwM2m {
         if !self.store_registration(&path, &registration, link).await? {
             return Ok(not_registered());
         }
-        self.metrics.coap.lwm2m.updated.inc();
+        self.metrics.lwm2m.updated.inc();
         Ok(self.then_session(Message::new(Code::CHANGED), self.hear(path, link, registration)))
     }
 
@@ -99,7 +99,7 @@ impl LwM2m {
         }
         check_status(&answer)?;
         info!(device = %path, source = %link.address(), "a device has deregistered");
-        self.metrics.coap.lwm2m.deregistered.inc();
+        self.metrics.lwm2m.deregistered.inc();
         self.memory.lock().devices.pop(&path);
         Ok(Message::new(Code::DELETED).into())
     }
@@ -118,7 +118,7 @@ impl LwM2m {
 
     /// Refuses a device for good, and tells the operator.
     pub(crate) fn refuse(&self, endpoint: &str, link: &Link, code: Code, why: &str) -> Answer {
-        self.metrics.coap.lwm2m.refused.inc();
+        self.metrics.lwm2m.refused.inc();
         self.metrics.strangers.add(&stranger(endpoint), endpoint, link.address(), &format!("LwM2M: {why}"));
         Message::diagnostic(code, why).into()
     }

@@ -79,11 +79,11 @@ impl<'a> Session<'a> {
             Err(error) => {
                 match error {
                     SessionError::Device(_) => {
-                        self.server.metrics.coap.lwm2m.silent.inc();
+                        self.server.metrics.lwm2m.silent.inc();
                         debug!(device = %device.path, %error, "the tasks of a device wait for its next message");
                     }
                     SessionError::Tree(_) => {
-                        self.server.metrics.devices.unstored.inc();
+                        self.server.metrics.sessions.unstored.inc();
                         warn!(device = %device.path, %error, "a session ends: the cluster did not answer");
                     }
                 }

@@ -220,7 +220,7 @@ impl LwM2m {
                 return Ok(Err(why));
             }
         }
-        self.metrics.coap.lwm2m.values.inc();
+        self.metrics.lwm2m.values.inc();
         Ok(Ok(()))
     }
 

@@ -45,7 +45,7 @@ pub(super) struct Notification {
 }
 
 /// Does the jobs that nodes have for oneM2M.
-pub(crate) struct Notifier(pub(in crate::inbound::web) Arc<Cse>);
+pub(crate) struct Notifier(pub(super) Arc<Cse>);
 
 impl Outbound for Notifier {
     fn ability(&self) -> EdgeAbility {
