@@ -10,7 +10,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use banyan_binding::coap::{Block, Code, Kind, Message, option};
+use banyan_coap::protocol::{Block, Code, Kind, Message, option};
 use bytes::BytesMut;
 use openssl::ssl::{Ssl, SslContext, SslMethod, SslOptions};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};

@@ -108,7 +108,7 @@ pub enum StartError {
 pub enum RunError {
     /// `--ready` found the running node not ready.
     #[error("not ready")]
-    NotReady(#[from] banyan_edge::ready::NotReady),
+    NotReady(#[from] banyan_http::ready::NotReady),
     /// The node did not start.
     #[error("the node does not start")]
     Start(#[from] StartError),
@@ -182,7 +182,7 @@ async fn run_until_signal(arguments: Arguments) -> Result<(), RunError> {
     let Arguments { check, print_config, ready, .. } = arguments;
     let config = arguments.settings().map_err(StartError::from)?;
     if ready {
-        return Ok(banyan_edge::ready::ask(config.admin).await?);
+        return Ok(banyan_http::ready::ask(config.admin).await?);
     }
     if print_config {
         return output::print(config.to_file().map_err(StartError::from)?).map_err(RunError::Print);

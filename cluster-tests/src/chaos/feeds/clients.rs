@@ -3,7 +3,7 @@
 use std::io;
 use std::net::Ipv4Addr;
 
-use banyan_binding::coap::{Code, Message};
+use banyan_coap::protocol::{Code, Message};
 use serde_json::{Value as Json, json};
 use tokio::net::TcpStream;
 use tokio::time::timeout;

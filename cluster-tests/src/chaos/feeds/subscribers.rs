@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
-use banyan_binding::coap::{Code, Kind as MessageKind, Message, option};
+use banyan_coap::protocol::{Code, Kind as MessageKind, Message, option};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use rand::RngExt;

@@ -5,7 +5,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
-use banyan_binding::coap::{Code, option};
+use banyan_coap::protocol::{Code, option};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

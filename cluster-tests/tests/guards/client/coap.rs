@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use banyan_binding::coap::{Code, Message, OCTETS, TEXT, option};
+use banyan_coap::protocol::{Code, Message, OCTETS, TEXT, option};
 use cluster_tests::coap::{Client, request};
 use serde_json::{Value as Json, json};
 use tokio::time::timeout;

@@ -1,6 +1,6 @@
 //! Sends the requests of cases by CoAP over UDP, and returns the answers as HTTP would have them.
 
-use banyan_binding::coap::{Block, Code, Kind, Message, option};
+use banyan_coap::protocol::{Block, Code, Kind, Message, option};
 use bytes::Bytes;
 use cluster_tests::device::Reply;
 use tokio::net::UdpSocket;

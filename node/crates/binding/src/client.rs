@@ -1,6 +1,6 @@
 //! The released HTTP client, which also sends to `coap://` addresses. The client of `banyan-http` needs a transport for that.
 
-use crate::coap::CoapTransport;
+use banyan_coap::protocol::CoapTransport;
 use banyan_http::{AnswerBody, Caller, ClientConfig, SendError};
 use bytes::Bytes;
 use http::{Request, Response};

@@ -9,7 +9,29 @@ mod renamed;
 pub use banyan_http::Handler;
 pub use banyan_net::{Acceptor, Budget, HalfOpen, NewConnection, Proxied, RequestRates, Share};
 
-pub mod coap;
+/// CoAP messages, transports and their mapping to HTTP.
+pub mod coap {
+    pub use banyan_coap::protocol::{
+        Answer, Block, BlockStep, Blocks, Code, DtlsListener, FormatError, KeyFuture, Kind, Limits, Link,
+        LinkError, Message, MessageCounters, OCTETS, PskLookup, PskOwner, Request, Server, Service, TEXT,
+        TransferLimits, UNPROVED_BYTES_MAX,
+    };
+    pub use banyan_http::request::readings::store_senml as store_readings;
+
+    /// Translation between CoAP and HTTP.
+    pub mod mapping {
+        pub use banyan_coap::protocol::mapping::{entity_tag, from_http, proxy_uri, to_http};
+    }
+
+    /// Option numbers.
+    pub mod option {
+        pub use banyan_coap::protocol::option::{
+            ACCEPT, BLOCK1, BLOCK2, CONTENT_FORMAT, ECHO, ETAG, HOP_LIMIT, IF_MATCH, IF_NONE_MATCH,
+            LOCATION_PATH, MAX_AGE, OBSERVE, PROXY_SCHEME, PROXY_URI, SIZE1, SIZE2, URI_HOST, URI_PATH,
+            URI_PORT, URI_QUERY,
+        };
+    }
+}
 
 /// The interface to the component that responds to requests.
 pub mod handler {
@@ -55,7 +77,19 @@ pub mod mid {
     };
 }
 
-pub mod mqtt;
+/// An MQTT connection without I/O, and the rules for topics.
+pub mod mqtt {
+    pub use banyan_mqtt::protocol::{
+        Acceptance, Client, Closing, Connection, Delivery, End, Event, Fault, Limits, Login, LoginRefusal,
+        Message, MessageRefusal, Place, QoS, Receipt, RefusalCause, RetainedWanted, SESSION_EXPIRY_MAX,
+        Subscription, SubscriptionAnswer, TopicFilter, TopicRule, TopicRules, TopicRulesError, Will, log_in,
+    };
+
+    /// Requests that store MQTT messages.
+    pub mod value {
+        pub use banyan_mqtt::protocol::value::{instance, store};
+    }
+}
 
 /// Sessions of mId.
 pub mod session {

@@ -1,11 +1,11 @@
 //! The command line of `banyan edge` and `banyan-edge`.
 
-use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::{net::SocketAddr, path::PathBuf};
 
 use clap::Parser;
 
-use crate::config::{Config, ConfigError, FurtherCredentials};
+use crate::config::Config;
+use banyan_edge_core::config::{ConfigError, FurtherCredentials};
 
 /// Edge of a Banyan cluster: serves HTTP on mIa and mId, and forwards requests to the nodes
 #[derive(Debug, Parser)]

@@ -33,6 +33,12 @@
 //! people = "people.toml"             # people who may sign in
 //! ```
 
+mod mid;
+
+pub(crate) use mid::ValidatedMid;
+
+use banyan_devices::config::read_resources;
+use banyan_edge_core::config::{SharedConfig, is_origin};
 use banyan_management::mapping::Mapping;
 use banyan_model::{Scl, uri::is_http_origin};
 use banyan_net::tls::{self, Certificates, KeyFiles, TlsError};
@@ -45,7 +51,16 @@ use serde::{Deserialize, Serialize};
 use std::{net::SocketAddr, path::Path, sync::Arc};
 
 pub use banyan_client::Tls as NodeTls;
+pub use banyan_coap::config::{Coap, EntityOfAddress};
 pub use banyan_console::Config as Console;
+pub use banyan_devices::config::Devices;
+pub use banyan_edge_core::config::{
+    ConfigError, Cors, CredentialEntry, Edition, Egress, FurtherCredentials, KeyEntry, Limits, ReachSetting,
+    ServerTls,
+};
+pub use banyan_mqtt::config::{Mqtt, RenamedTopic};
+pub use banyan_onem2m::config::OneM2m;
+pub use mid::{Ival, LinkSetting, Mid, NodeOfCertificate, SclOfAddress};
 
 /// The settings of an edge.
 #[derive(Clone, Debug, Deserialize, Serialize, DocumentedFields)]
@@ -435,37 +450,6 @@ impl Config {
         }
     }
 }
-
-mod coap;
-mod cors;
-mod credentials;
-mod devices;
-mod egress;
-mod error;
-mod limits;
-mod mid;
-mod mqtt;
-mod onem2m;
-mod server_tls;
-mod shared;
-
-pub use coap::{Coap, EntityOfAddress};
-pub use cors::Cors;
-pub(crate) use cors::{covers_origin, is_origin};
-pub(crate) use credentials::FileStamp;
-pub use credentials::{CredentialEntry, FurtherCredentials, KeyEntry};
-pub use devices::Devices;
-pub(crate) use devices::{DeviceLogins, HookAddresses, read_resources};
-pub use egress::{Egress, ReachSetting};
-pub use error::ConfigError;
-pub use limits::Limits;
-pub(crate) use mid::ValidatedMid;
-pub use mid::{Ival, LinkSetting, Mid, NodeOfCertificate, SclOfAddress};
-pub use mqtt::{Mqtt, RenamedTopic};
-pub use onem2m::OneM2m;
-pub use server_tls::ServerTls;
-pub use shared::Edition;
-pub(crate) use shared::{SharedConfig, millis};
 
 #[cfg(test)]
 mod tests;

@@ -1,30 +1,27 @@
-//! The mId/mIa tier, which faces the outside. It terminates HTTP, identifies requesters, forwards primitives to the
-//! cluster and delivers notifications. It holds no state that could be lost: any edge can answer any request, and more
-//! edges carry more load.
+//! The edge: the tier that faces devices, applications and other SCLs. It identifies clients, forwards their requests to the
+//! cluster and delivers notifications. It holds no state that could be lost, so any edge can serve any request.
 //!
-//! In reading order: [`config`] has the settings, [`run`] starts and stops the parts, `inbound` has a folder for each kind
-//! of peer that comes in, `guard` has the checks that they share, `cluster` passes their requests on, and `outbound` does what nodes want to have done outside.
+//! This crate assembles an edge from `banyan-edge-core` and the protocol crates. [`config`] has the settings, and [`run`] starts
+//! and stops the parts. The listeners of ETSI M2M are here: `web` for applications, `mid` for other SCLs, `operator` for operators.
 //!
 //! The edge makes no decision about the tree, and does not link Raft, actors or storage.
 
 pub mod config;
 pub mod open_files;
 pub mod program;
-pub mod ready;
 
 mod arguments;
-mod cluster;
-mod guard;
-mod inbound;
-mod metrics;
-mod outbound;
+mod mid;
+mod operator;
 mod run;
+mod web;
 
 pub use arguments::Arguments;
-/// Earlier paths of modules that all programs share.
+pub use banyan_edge_core::{inbound::StartError, metrics::Metrics};
+pub use config::{Config, ConfigError};
+pub use run::{Addresses, Edge, run};
+
+// Released paths of modules that are now in other crates.
+pub use banyan_http::ready;
 #[doc(hidden)]
 pub use banyan_program::{core_dumps as dumps, log_filter, log_lines as lines, setting_hint as misspelt};
-pub use config::{Config, ConfigError};
-pub use inbound::StartError;
-pub use metrics::Metrics;
-pub use run::{Addresses, Edge, run};

@@ -1,6 +1,7 @@
 //! The program around the edge, as which `banyan edge` and `banyan-edge` run: log, settings and exit code.
 
-use crate::{Arguments, Config, Edge, ready};
+use crate::{Arguments, Config, Edge};
+use banyan_http::ready;
 use banyan_program::{core_dumps, exit_reason, log_filter, log_lines, open_files, output, signals};
 use std::{error::Error, process::ExitCode};
 

@@ -1,27 +1,29 @@
 //! Starts and stops an edge: ports are bound after all checks, and requests are let in once the cluster is found.
 
 use crate::{
-    Config, ConfigError,
-    cluster::{self, Contacts, Forwarder, Listings, LiveStreams, Polls, Registrations, Revocable},
-    config::{LinkSetting, ValidatedConfig, millis},
-    guard::Guard,
-    inbound::{
-        ClusterContext, EdgeContext, Inbound, Port, StartError,
-        coap::CoapListeners,
-        devices::DeviceListeners,
-        mid::Mid,
-        mqtt::MqttListeners,
-        operator::Operator,
-        web::{Web, onem2m::OneM2mApi},
-    },
-    metrics::Metrics,
+    Config,
+    config::{LinkSetting, ValidatedConfig},
+    mid::Mid,
     open_files,
-    outbound::{self, Outbounds, Sender},
+    operator::Operator,
+    web::Web,
 };
 use banyan_client::Client;
+use banyan_coap::{CoapListeners, protocol::CoapTransport};
+use banyan_devices::DeviceListeners;
+use banyan_edge_core::{
+    cluster::{self, Contacts, Forwarder, Listings, LiveStreams, Polls, Registrations, Revocable},
+    config::{ConfigError, millis},
+    guard::Guard,
+    inbound::{ClusterContext, EdgeContext, Inbound, Port, StartError},
+    metrics::Metrics,
+    outbound::{self, Outbounds, Sender},
+};
 use banyan_http::{self as binding, Uplink};
 use banyan_model::{Scl, primitive::ReferencePoint};
+use banyan_mqtt::MqttListeners;
 use banyan_net::Channel;
+use banyan_onem2m::OneM2mApi;
 use futures_util::future::BoxFuture;
 use std::{
     collections::HashMap,
@@ -316,7 +318,9 @@ async fn let_requests_in(startup: Startup) {
     );
     tokio::spawn(edge.stop.clone().run_until_cancelled_owned(Arc::clone(guard).follow_removals(scl.clone())));
     let public_uri = public_uri(&config, &scl, addresses);
-    let sender = Sender::new(shared, addresses.admin, edge.contact_tls.clone(), uplink, &public_uri, &scl);
+    let coap = Some(Arc::new(CoapTransport) as _);
+    let sender =
+        Sender::new(shared, addresses.admin, edge.contact_tls.clone(), uplink, coap, &public_uri, &scl);
     let sender = sender.with_cluster(client.clone());
     let timeout = millis(config.request_timeout_ms);
     let unreached = Arc::default();

@@ -41,6 +41,7 @@ mod tap;
 
 pub mod handler;
 pub mod identity;
+pub mod ready;
 pub mod request;
 
 pub use activity::sending_ended;

@@ -6,7 +6,7 @@ use super::{
     Cast, DemoError, TimeLimits, id,
     step::{JSON, Player, Request},
 };
-use banyan_binding::coap::{Code, Kind, Message, TEXT, option};
+use banyan_coap::protocol::{Code, Kind, Message, TEXT, option};
 use bytes::Bytes;
 use std::{
     net::{Ipv4Addr, Ipv6Addr, SocketAddr},

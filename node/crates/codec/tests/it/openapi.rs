@@ -18,7 +18,8 @@ use serde_json::{Value as Json, json};
 use std::{collections::BTreeSet, fs, path::PathBuf};
 
 /// The whole description, the part that an edge serves, and that of oneM2M.
-const FILES: [&str; 3] = ["docs/openapi.json", "node/crates/edge/src/openapi.json", "docs/onem2m.json"];
+const FILES: [&str; 3] =
+    ["docs/openapi.json", "node/crates/edge-core/src/web/openapi.json", "docs/onem2m.json"];
 
 fn description() -> Json {
     json!({

@@ -1,7 +1,6 @@
 //! `[mid]`: listeners for other SCLs, and the requirements for them.
 
-use super::ConfigError;
-use crate::cluster::IvalPolicy;
+use banyan_edge_core::{cluster::IvalPolicy, config::ConfigError};
 use banyan_model::security::M2mNodeId;
 use banyan_net::tls::{Certificates, ClientFiles, KeyFiles, ReloadingTls};
 use documented::DocumentedFields;

@@ -1,7 +1,7 @@
 //! The checks that all listeners share: the end of a credential, rate limits, shares of pools, and web pages.
 
 use super::*;
-use banyan_edge::config::{FurtherCredentials, ServerTls};
+use banyan_edge_core::config::{FurtherCredentials, ServerTls};
 use banyan_model::Path;
 use banyan_net::tls::{self, KeyFiles};
 use banyan_program::clock;

@@ -1,7 +1,0 @@
-#![no_main]
-
-#[allow(dead_code, reason = "the check of the other target")]
-#[path = "../../tests/it/coap/readers.rs"]
-mod readers;
-
-libfuzzer_sys::fuzz_target!(|octets: &[u8]| readers::message(octets));

@@ -1,0 +1,31 @@
+//! Counters for CoAP.
+
+use crate::protocol::MessageCounters;
+use banyan_edge_core::metrics::{ProtocolMetrics, Strangers};
+use banyan_metrics::{Counter, Gauge, Page};
+use std::{fmt, sync::Arc};
+
+#[derive(Debug, Default)]
+pub(crate) struct CoapMetrics {
+    pub(crate) messages: Arc<MessageCounters>,
+    pub(crate) sessions: Gauge,
+    pub(crate) handshakes_refused: Counter,
+    /// The edge's list of rejected devices.
+    pub(crate) strangers: Arc<Strangers>,
+}
+
+impl ProtocolMetrics for CoapMetrics {
+    fn write(&self, page: &mut Page<'_>) -> fmt::Result {
+        page.counts("edge_coap_messages", "Messages of CoAP, by result.", "result", self.messages.all())?;
+        page.gauge("edge_coap_sessions", "Sessions of DTLS.", self.sessions.get())?;
+        page.counter(
+            "edge_coap_handshakes_refused",
+            "Handshakes of DTLS that failed.",
+            self.handshakes_refused.get(),
+        )
+    }
+
+    fn sessions(&self) -> i64 {
+        self.sessions.get()
+    }
+}

@@ -1,0 +1,41 @@
+//! The CoAP binding (TS 102 921 Annex D, oneM2M TS-0008): UDP, DTLS with pre-shared keys, and TCP
+//! (docs/standard/bindings.md 8).
+//!
+//! In reading order: [`Message`] and [`option`] are the format. A [`Link`] is the way to one peer, over which requests are
+//! sent. The [`Server`] answers requests by a [`Service`], once each and block by block; `udp`, [`DtlsListener`] and `tcp` bring
+//! them. [`mapping`] translates them to and from HTTP, so that both bindings have the same rules.
+//!
+//! Invariants: a source that has not proved its address gets at most [`UNPROVED_BYTES_MAX`] octets for a message; every table
+//! is bounded; no input causes a panic.
+
+mod frame;
+mod message;
+pub mod option;
+
+mod link;
+mod proof;
+mod transfer;
+
+mod blocks;
+mod replies;
+mod server;
+
+mod dtls;
+mod socket;
+mod tcp;
+mod udp;
+
+mod formats;
+pub mod mapping;
+mod outgoing;
+
+pub use blocks::{Block, Blocks, Step as BlockStep};
+pub use dtls::{DtlsListener, KeyFuture, PskLookup, PskOwner};
+pub use formats::{OCTETS, TEXT};
+pub use link::{Link, LinkError};
+pub use message::{Code, FormatError, Kind, Message};
+pub use outgoing::CoapTransport;
+pub use proof::UNPROVED_BYTES_MAX;
+pub use server::{Answer, Limits, MessageCounters, Request, Server, Service};
+pub use socket::{DatagramPath, DatagramSocket};
+pub use transfer::TransferLimits;

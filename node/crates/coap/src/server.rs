@@ -1,0 +1,349 @@
+//! Devices and applications that speak CoAP, and devices of LwM2M at the same ports (docs/coap.md).
+//!
+//! `keys` and `identity` know who asks, `tree` answers as the listeners of HTTP do, and `observe` keeps observers up to date.
+//! `management` passes the requests of managed devices on.
+
+mod identity;
+mod keys;
+mod management;
+mod observe;
+mod revocations;
+mod tree;
+
+pub use management::{Management, ManagementServer};
+
+use crate::{
+    config::Coap,
+    metrics::CoapMetrics,
+    protocol::{Answer, Code, DtlsListener, Limits, Link, Message, Request, Server, Service},
+};
+use banyan_edge_core::{
+    cluster::Revocable,
+    config::millis,
+    guard::{REMOVED, Removals},
+    inbound::{ClusterContext, EdgeContext, Inbound, Port, StartError},
+    metrics::Metrics,
+    outbound::{Delivery, Outbound},
+};
+use banyan_model::Path;
+use banyan_net::{Budget, Channel, NewConnection, Plain};
+use banyan_proto::v1::{DeliveryJob, EdgeAbility, delivery_job::What};
+use futures_util::future::{BoxFuture, OptionFuture};
+use keys::Keys;
+use observe::Observers;
+use revocations::{KeyedSessions, Revocations};
+use socket2::{Domain, SockRef, Socket, Type};
+use std::{
+    io,
+    net::SocketAddr,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+use tokio::{
+    net::UdpSocket,
+    task::JoinSet,
+    time::{sleep, timeout},
+};
+use tracing::{debug, error, info, warn};
+use tree::Tree;
+
+/// Timeout for the acknowledgement of data sent over TCP. By default the kernel retransmits for about 15 minutes, during which a
+/// vanished observer keeps its connection and its subscription.
+const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(120);
+/// The kernel's buffer for datagrams that wait, unless its own limit (`net.core.rmem_max`) is lower.
+const RECEIVE_BUFFER_BYTES: usize = 4 << 20;
+/// Blocks may take this part of `limits.bodies_bytes_max`, beside the bodies themselves.
+const BLOCKS_SHARE: usize = 4;
+
+/// The listeners of `[coap]`.
+pub struct CoapListeners {
+    settings: Coap,
+    metrics: Arc<CoapMetrics>,
+    udp: Option<DatagramPort>,
+    dtls: Option<DatagramPort>,
+    tcp: Option<Port>,
+    door: Arc<Door>,
+    server: Option<Arc<Server>>,
+    revocations: Option<Arc<Revocations>>,
+}
+
+struct DatagramPort {
+    setting: &'static str,
+    address: SocketAddr,
+    socket: Arc<UdpSocket>,
+}
+
+/// Answers requests once the cluster is known. Until then devices get silence, and repeat them.
+struct Door {
+    management: Arc<dyn Management>,
+    services: OnceLock<Arc<Services>>,
+}
+
+struct Services {
+    tree: Arc<Tree>,
+    observers: Arc<Observers>,
+    management: Box<dyn ManagementServer>,
+}
+
+/// Does the jobs of nodes for peers whose way is known here.
+struct Jobs {
+    services: Arc<Services>,
+    /// For observers over plain UDP whose edge is gone.
+    plain: Option<(Arc<Server>, Arc<UdpSocket>)>,
+}
+
+impl CoapListeners {
+    /// Binds the ports and registers the metrics.
+    pub fn bind(
+        settings: &Coap,
+        management: Arc<dyn Management>,
+        metrics: &Metrics,
+    ) -> Result<CoapListeners, StartError> {
+        let strangers = Arc::clone(&metrics.strangers);
+        Ok(CoapListeners {
+            settings: settings.clone(),
+            metrics: metrics.register(CoapMetrics { strangers, ..CoapMetrics::default() }),
+            udp: DatagramPort::bind("coap.listen", settings.listen)?,
+            dtls: DatagramPort::bind("coap.listen_dtls", settings.listen_dtls)?,
+            tcp: Port::bind("coap.listen_tcp", settings.listen_tcp)?,
+            door: Arc::new(Door { management, services: OnceLock::new() }),
+            server: None,
+            revocations: None,
+        })
+    }
+
+    /// Keeps the ports for UDP open after the stop. A balancer sends to them until it learns that the edge is not ready, and some
+    /// devices give up for good at a closed port.
+    fn linger(&self, edge: &EdgeContext, tasks: &mut JoinSet<()>) {
+        let time = millis(self.settings.linger_ms);
+        for port in self.udp.iter().chain(&self.dtls) {
+            let socket = Arc::clone(&port.socket);
+            let stop = edge.stop.clone();
+            tasks.spawn(async move {
+                stop.cancelled().await;
+                sleep(time).await;
+                drop(socket);
+            });
+        }
+    }
+}
+
+impl DatagramPort {
+    fn bind(setting: &'static str, address: Option<SocketAddr>) -> Result<Option<DatagramPort>, StartError> {
+        let Some(address) = address else { return Ok(None) };
+        let bind = || -> io::Result<DatagramPort> {
+            let socket = Socket::new(Domain::for_address(address), Type::DGRAM, None)?;
+            // Otherwise it gets the datagrams of every multicast group that the machine is in.
+            if address.is_ipv4() {
+                socket.set_multicast_all_v4(false)?
+            } else {
+                socket.set_multicast_all_v6(false)?
+            }
+            socket.set_recv_buffer_size(RECEIVE_BUFFER_BYTES)?;
+            socket.set_nonblocking(true)?;
+            socket.bind(&address.into())?;
+            let socket = UdpSocket::from_std(socket.into())?;
+            Ok(DatagramPort { setting, address: socket.local_addr()?, socket: Arc::new(socket) })
+        };
+        bind().map(Some).map_err(|source| StartError::Listen { address, source })
+    }
+}
+
+impl Inbound for CoapListeners {
+    fn ports(&self) -> Vec<&Port> {
+        self.tcp.iter().collect()
+    }
+
+    fn datagram_addresses(&self) -> Vec<(&'static str, SocketAddr)> {
+        self.udp.iter().chain(&self.dtls).map(|port| (port.setting, port.address)).collect()
+    }
+
+    fn serve(&mut self, edge: &EdgeContext, tasks: &mut JoinSet<()>) -> Result<(), StartError> {
+        let EdgeContext { config, stop, .. } = edge;
+        let (settings, metrics) = (&self.settings, &self.metrics);
+        if !settings.listens() {
+            return Ok(());
+        }
+        for DatagramPort { setting, address, .. } in self.udp.iter().chain(&self.dtls) {
+            info!(%address, "{setting} takes CoAP");
+        }
+        let limits = Limits {
+            block_bytes: settings.block_bytes,
+            body_bytes_max: config.limits.body_bytes_max,
+            in_flight_max: config.limits.in_flight_max + config.limits.polls_max,
+            source_messages_per_second: config.limits.source_requests_per_second,
+        };
+        let budget =
+            Budget::new((config.limits.bodies_bytes_max / BLOCKS_SHARE).max(config.limits.body_bytes_max));
+        let server = Server::new(Arc::clone(&self.door) as _, limits, budget, Arc::clone(&metrics.messages));
+        let removals = Arc::new(Removals::new(edge.client.clone()));
+        let mut dtls = None;
+        let mut sessions = None;
+        if let Some(port) = &self.dtls {
+            let mut credentials = edge.guard.credentials();
+            let keys = Arc::new(Keys::new(
+                edge,
+                settings.clone(),
+                Arc::clone(metrics),
+                &credentials.borrow_and_update(),
+            )?);
+            let listener = DtlsListener::new(
+                Arc::clone(&port.socket),
+                Arc::clone(&keys) as _,
+                settings.sessions_max,
+                config.limits.handshakes_per_second,
+                metrics.sessions.clone(),
+            )?;
+            let keyed = KeyedSessions::new(keys, Arc::clone(&listener), Arc::clone(&removals));
+            let following = Arc::clone(&keyed).follow(credentials);
+            let stop = stop.clone();
+            tasks.spawn(async move {
+                stop.run_until_cancelled(following).await;
+            });
+            sessions = Some(keyed);
+            dtls = Some(listener);
+        }
+        self.revocations = Some(Arc::new(Revocations { removals, sessions }));
+        if let Some(port) = self.tcp.take() {
+            serve_tcp(port, &server, edge, tasks);
+        }
+        self.linger(edge, tasks);
+        let udp = self.udp.as_ref().map(|port| Arc::clone(&port.socket));
+        let drain_timeout = millis(config.drain_timeout_ms);
+        let stop = stop.clone();
+        self.server = Some(Arc::clone(&server));
+        tasks.spawn(async move {
+            let plain = OptionFuture::from(udp.as_ref().map(|socket| server.serve_udp(socket)));
+            let secure = OptionFuture::from(dtls.as_ref().map(|listener| listener.serve(&server)));
+            let end = async {
+                stop.cancelled().await;
+                if timeout(drain_timeout, server.drain()).await.is_err() {
+                    debug!("requests of CoAP were still in flight when the edge stopped");
+                }
+            };
+            tokio::select! {
+                _ = async { tokio::join!(plain, secure, server.sweep()) } => {}
+                () = end => {}
+            }
+            // Otherwise devices need minutes to notice that they have to shake hands with another edge.
+            dtls.iter().for_each(|listener| listener.close_sessions(|_| true));
+        });
+        Ok(())
+    }
+
+    fn revocable(&self) -> Option<Arc<dyn Revocable>> {
+        Some(Arc::clone(self.revocations.as_ref()?) as _)
+    }
+
+    fn open(&mut self, edge: &EdgeContext, cluster: &ClusterContext) -> Vec<Box<dyn Outbound>> {
+        let (Some(server), Some(revocations)) = (&self.server, &self.revocations) else { return Vec::new() };
+        let tree = Arc::new(Tree::new(&self.settings, edge, cluster, Arc::clone(&revocations.removals)));
+        let port = |port: &Option<DatagramPort>| port.as_ref().map(|port| port.address.port());
+        let services = Arc::new(Services {
+            observers: Observers::start(Arc::clone(&tree), self.settings.block_bytes, edge, cluster),
+            management: self.door.management.open(edge, cluster, port(&self.udp), port(&self.dtls)),
+            tree,
+        });
+        if self.door.services.set(Arc::clone(&services)).is_err() {
+            error!("the door was open already");
+        }
+        let plain = self.udp.as_ref().map(|port| (Arc::clone(server), Arc::clone(&port.socket)));
+        vec![Box::new(Jobs { services, plain })]
+    }
+}
+
+fn serve_tcp(port: Port, server: &Arc<Server>, edge: &EdgeContext, tasks: &mut JoinSet<()>) {
+    info!(address = %port.address, "{} takes CoAP", port.setting);
+    let acceptor = banyan_net::Acceptor { handshakes_per_second: 0, ..edge.acceptor() };
+    let channel = edge.metrics.with_connection_counters(port.setting, Arc::new(Plain) as Arc<dyn Channel>);
+    let server = Arc::clone(server);
+    let stop = edge.stop.clone();
+    tasks.spawn(async move {
+        let serve = |NewConnection { socket, address, half_open }| {
+            let server = Arc::clone(&server);
+            let channel = Arc::clone(&channel);
+            let stop = stop.clone();
+            async move {
+                if let Err(failure) = SockRef::from(&socket).set_tcp_user_timeout(Some(UNACKNOWLEDGED_MAX)) {
+                    debug!(%address, %failure, "TCP_USER_TIMEOUT could not be set");
+                }
+                match channel.accept(socket, address).await {
+                    Ok((stream, _)) => server.serve_connection(stream, address, half_open, &stop).await,
+                    Err(failure) => debug!(%address, %failure, "a connection was not taken"),
+                }
+            }
+        };
+        acceptor.serve(port.into_listener(), stop.cancelled(), || {}, serve).await;
+    });
+}
+
+impl Service for Door {
+    fn call<'a>(&'a self, request: Request, link: &'a Link) -> BoxFuture<'a, Option<Answer>> {
+        Box::pin(async move {
+            let Services { tree, observers, management } = &**self.services.get()?;
+            let entity = tree.proved_entity(link);
+            if is_removed(tree, link).await? {
+                let name = entity.map(|entity| entity.0).unwrap_or_default();
+                let rejection = management.reject(
+                    name.rsplit('/').next().unwrap_or_default(),
+                    link,
+                    Code::FORBIDDEN,
+                    REMOVED,
+                );
+                let link = link.clone();
+                return Some(Answer { on_sent: Some(Box::new(move || link.close())), ..rejection });
+            }
+            if self.management.handles(&request.message) {
+                return management.respond(request.message, link, entity).await;
+            }
+            if Observers::is_meant(&request.message) {
+                return Some(Box::pin(observers.answer(request.message, link, entity)).await);
+            }
+            Some(tree.answer(request, link, entity.as_ref()).await)
+        })
+    }
+
+    fn needs_silence(&self, request: &Message) -> bool {
+        self.management.handles(request)
+    }
+
+    fn notified<'a>(&'a self, notification: Message, link: &'a Link) -> BoxFuture<'a, bool> {
+        Box::pin(async move {
+            let Some(services) = self.services.get() else { return false };
+            is_removed(&services.tree, link).await == Some(false)
+                && services.management.notified(notification, link, services.tree.proved_entity(link)).await
+        })
+    }
+}
+
+/// Returns `None` if the cluster cannot tell now; the device then retransmits its message.
+async fn is_removed(tree: &Tree, link: &Link) -> Option<bool> {
+    let result = tree.is_removed(link).await;
+    result
+        .inspect_err(
+            |error| warn!(source = %link.address(), %error, "the status of a device could not be looked up"),
+        )
+        .ok()
+}
+
+impl Outbound for Jobs {
+    fn ability(&self) -> EdgeAbility {
+        EdgeAbility::Coap
+    }
+
+    fn deliver<'a>(&'a self, job: &'a DeliveryJob, limit: Duration) -> BoxFuture<'a, Delivery> {
+        Box::pin(async move {
+            if let Some(What::Wake(scl)) = &job.what {
+                let device = Path::parse(scl).unwrap_or_default();
+                return match self.services.tree.removals.is_removed(&device).await {
+                    Ok(false) => self.services.management.wake(job.job, scl),
+                    Ok(true) => Delivery::failed(job.job, REMOVED.to_owned(), "undeliverable"),
+                    Err(error) => Delivery::failed(job.job, error.to_string(), "failed"),
+                };
+            }
+            let link_to =
+                |address| self.plain.as_ref().map(|(server, socket)| server.link_to(socket, address));
+            self.services.observers.notify(job, link_to, limit).await
+        })
+    }
+}

@@ -1,0 +1,130 @@
+//! The pre-shared keys of DTLS: those of the settings, those of `banyan ctl device add`, and the connection keys of SCLs.
+
+use crate::{
+    config::Coap,
+    metrics::CoapMetrics,
+    protocol::{KeyFuture, PskLookup, PskOwner},
+};
+use banyan_client::Client;
+use banyan_edge_core::{
+    config::{ConfigError, SharedConfig},
+    guard::Guard,
+    inbound::EdgeContext,
+};
+use banyan_http::identity::device_key;
+use banyan_management::cwmp::DeviceId;
+use banyan_model::{Path, security::KeyRef};
+use parking_lot::RwLock;
+use std::{collections::HashMap, net::SocketAddr, sync::Arc, time::Duration};
+use tokio::time::Instant;
+use tracing::warn;
+
+const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+
+pub(super) struct Keys {
+    pub(super) settings: Coap,
+    /// The keys of the settings and of the credentials file, by their identities.
+    pub(super) listed: RwLock<HashMap<Vec<u8>, PskOwner>>,
+    guard: Arc<Guard>,
+    client: Client,
+    metrics: Arc<CoapMetrics>,
+}
+
+impl Keys {
+    pub(super) fn new(
+        edge: &EdgeContext,
+        settings: Coap,
+        metrics: Arc<CoapMetrics>,
+        config: &SharedConfig,
+    ) -> Result<Keys, ConfigError> {
+        Ok(Keys {
+            listed: RwLock::new(settings.pre_shared_keys(config)?),
+            settings,
+            guard: Arc::clone(&edge.guard),
+            client: edge.client.clone(),
+            metrics,
+        })
+    }
+
+    /// Returns the resource of a key's owner, if the owner is registered at this SCL.
+    pub(super) fn local_path(&self, owner: &PskOwner) -> Option<Path> {
+        let map = self.client.map();
+        let map = map.borrow();
+        let scl = &map.as_ref()?.scl;
+        scl.local_path(&scl.entity(&owner.entity).0)
+    }
+
+    pub(super) async fn find_in_cluster(
+        &self,
+        identity: &[u8],
+        peer: SocketAddr,
+    ) -> Result<Option<PskOwner>, String> {
+        let scl = self
+            .client
+            .map()
+            .borrow()
+            .as_ref()
+            .map(|map| map.scl.clone())
+            .ok_or("the cluster is not found yet")?;
+        let record =
+            self.client.resolve_key(identity, &peer.to_string(), Instant::now() + ANSWER_WITHIN).await;
+        let Some(record) = record.map_err(|error| error.to_string())? else { return Ok(None) };
+        let secret = record.secret.as_slice();
+        let key = match record.key {
+            KeyRef::Kmr { .. } => device_key(secret),
+            KeyRef::Kmc { .. } => secret.to_vec().into(),
+            KeyRef::Certificate(_) => return Ok(None),
+        };
+        Ok(record.scl.map(|id| PskOwner {
+            identity: identity.to_vec(),
+            key,
+            entity: scl.address(&Path::scl_base().child("scls").child(id)),
+            origin: Some((record.key, record.node, record.expires)),
+        }))
+    }
+}
+
+impl PskLookup for Keys {
+    fn find<'a>(&'a self, identity: &'a [u8], peer: SocketAddr) -> KeyFuture<'a> {
+        Box::pin(async move {
+            let listed = self.listed.read().get(identity).cloned();
+            let owner = match listed {
+                Some(owner) => Some(owner),
+                None => self.find_in_cluster(identity, peer).await?,
+            };
+            self.metrics.strangers.remove(&stranger(identity), peer);
+            Ok(owner)
+        })
+    }
+
+    fn refused(&self, identity: &[u8], peer: SocketAddr, why: &str) {
+        let id = stranger(identity);
+        warn!(identity = ?id.serial_number, source = %peer, why, "a handshake of DTLS was refused");
+        self.metrics.handshakes_refused.inc();
+        self.metrics.strangers.add(&id, &id.serial_number, peer, &format!("DTLS: {why}"));
+    }
+
+    fn accepted(&self, owner: &PskOwner, peer: SocketAddr) {
+        let Some((key @ KeyRef::Kmr { .. }, ..)) = owner.origin.clone() else { return };
+        let client = self.client.clone();
+        // The first use of a new key revokes the key that it replaces.
+        tokio::spawn(async move {
+            if let Err(error) =
+                client.confirm_key(&key, &peer.to_string(), Instant::now() + ANSWER_WITHIN).await
+            {
+                warn!(source = %peer, %error, "the use of a key was not recorded; the next handshake tries again");
+            }
+        });
+    }
+
+    fn admits(&self, peer: SocketAddr) -> bool {
+        self.guard.count_source(peer).is_ok()
+    }
+}
+
+fn stranger(identity: &[u8]) -> DeviceId {
+    DeviceId {
+        serial_number: String::from_utf8_lossy(identity).chars().take(128).collect(),
+        ..DeviceId::default()
+    }
+}

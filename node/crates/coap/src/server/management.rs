@@ -1,0 +1,49 @@
+//! The interface to a device management protocol that shares the CoAP listeners.
+
+use crate::protocol::{Answer, Code, Link, Message};
+use banyan_edge_core::{
+    inbound::{ClusterContext, EdgeContext},
+    outbound::Delivery,
+};
+use banyan_model::Entity;
+use futures_util::future::BoxFuture;
+
+/// A device management protocol over CoAP, before the cluster is known.
+pub trait Management: Send + Sync {
+    /// Returns true if the request is for this protocol and not for the resource tree.
+    fn handles(&self, request: &Message) -> bool;
+
+    /// Creates the server behind the ports for plain UDP and for DTLS.
+    fn open(
+        &self,
+        edge: &EdgeContext,
+        cluster: &ClusterContext,
+        plain_port: Option<u16>,
+        secure_port: Option<u16>,
+    ) -> Box<dyn ManagementServer>;
+}
+
+/// The server of a [`Management`] protocol. `entity` is what the peer's key or address has proved.
+pub trait ManagementServer: Send + Sync {
+    /// Responds to a request. With `None` the device gets no response, and retransmits.
+    fn respond<'a>(
+        &'a self,
+        request: Message,
+        link: &'a Link,
+        entity: Option<Entity>,
+    ) -> BoxFuture<'a, Option<Answer>>;
+
+    /// Stores a notification of a device. Returns false if it was not stored.
+    fn notified<'a>(
+        &'a self,
+        notification: Message,
+        link: &'a Link,
+        entity: Option<Entity>,
+    ) -> BoxFuture<'a, bool>;
+
+    /// Records the rejection of a device, and returns the response.
+    fn reject(&self, endpoint: &str, link: &Link, code: Code, reason: &str) -> Answer;
+
+    /// Sends the pending tasks to the device with this scl, as the job of a node.
+    fn wake(&self, job: u64, scl: &str) -> Delivery;
+}

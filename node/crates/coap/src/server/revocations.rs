@@ -1,0 +1,150 @@
+//! Closes the DTLS sessions whose keys are revoked or leave the credentials file, and those of removed devices.
+
+use super::keys::Keys;
+use crate::protocol::{DtlsListener, PskOwner};
+use banyan_client::keys::{Closure, Closures};
+use banyan_edge_core::{cluster::Revocable, config::SharedConfig, guard::Removals};
+use futures_util::{StreamExt, future::BoxFuture, stream};
+use std::{collections::HashSet, net::Ipv4Addr, sync::Arc, time::Duration};
+use tokio::{
+    sync::{Notify, watch},
+    time::{Instant, sleep},
+};
+use tracing::{debug, warn};
+
+/// Limit of keys or devices that are looked up again concurrently.
+const LOOKUPS_MAX: usize = 32;
+/// Delay before the devices whose status is unknown are looked up again.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// Everything of the CoAP listeners that follows the cluster's revocations.
+pub(super) struct Revocations {
+    pub(super) removals: Arc<Removals>,
+    pub(super) sessions: Option<Arc<KeyedSessions>>,
+}
+
+impl Revocable for Revocations {
+    fn apply<'a>(&'a self, asked_at: Instant, closures: &'a Closures) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            self.removals.apply(asked_at, closures).await;
+            if let Some(sessions) = &self.sessions {
+                sessions.close_revoked(closures).await;
+            }
+        })
+    }
+}
+
+/// The sessions of the DTLS listener, with the sources of their keys.
+pub(super) struct KeyedSessions {
+    keys: Arc<Keys>,
+    listener: Arc<DtlsListener>,
+    removals: Arc<Removals>,
+    /// Notified when a device may have been removed.
+    removal: Notify,
+}
+
+impl KeyedSessions {
+    pub(super) fn new(
+        keys: Arc<Keys>,
+        listener: Arc<DtlsListener>,
+        removals: Arc<Removals>,
+    ) -> Arc<KeyedSessions> {
+        Arc::new(KeyedSessions { keys, listener, removals, removal: Notify::new() })
+    }
+
+    /// Closes the sessions of listed keys that become invalid, until it is dropped.
+    pub(super) async fn follow(self: Arc<Self>, credentials: watch::Receiver<Arc<SharedConfig>>) {
+        tokio::join!(self.follow_file(credentials), self.follow_removals());
+    }
+
+    /// Applies each new version of the credentials file.
+    async fn follow_file(&self, mut credentials: watch::Receiver<Arc<SharedConfig>>) {
+        while credentials.changed().await.is_ok() {
+            let listed = match self.keys.settings.pre_shared_keys(&credentials.borrow_and_update()) {
+                Ok(listed) => listed,
+                Err(error) => {
+                    warn!(%error, "the DTLS keys in the credentials file are invalid; the previous keys remain in use");
+                    continue;
+                }
+            };
+            *self.keys.listed.write() = listed;
+            let listed = self.keys.listed.read();
+            self.listener.close_sessions(|owner| {
+                let is_same = |current: &PskOwner| current.key == owner.key && current.entity == owner.entity;
+                owner.origin.is_none() && !listed.get(&owner.identity).is_some_and(is_same)
+            });
+        }
+    }
+
+    /// Runs in its own task, because the look-ups must not delay the next revocations.
+    async fn follow_removals(&self) {
+        loop {
+            self.removal.notified().await;
+            let owners = self.listener.owners().into_iter().filter(|owner| owner.origin.is_none());
+            let mut checks = stream::iter(owners)
+                .map(|owner| async move {
+                    match self.keys.local_path(&owner) {
+                        Some(device) => self
+                            .removals
+                            .is_removed(&device)
+                            .await
+                            .map(|is_removed| is_removed.then_some(owner.identity)),
+                        None => Ok(None),
+                    }
+                })
+                .buffer_unordered(LOOKUPS_MAX);
+            let mut removed = HashSet::new();
+            let mut is_complete = true;
+            while let Some(result) = checks.next().await {
+                match result {
+                    Ok(identity) => removed.extend(identity),
+                    Err(error) => {
+                        debug!(%error, "the status of a device could not be looked up");
+                        is_complete = false;
+                        break;
+                    }
+                }
+            }
+            drop(checks);
+            if !removed.is_empty() {
+                self.listener.close_sessions(|owner| removed.contains(&owner.identity));
+            }
+            if !is_complete {
+                sleep(RETRY_AFTER).await;
+                self.removal.notify_one();
+            }
+        }
+    }
+
+    async fn close_revoked(&self, closures: &Closures) {
+        if closures.everything || closures.closed.iter().any(|closure| matches!(closure, Closure::Node(_))) {
+            self.removal.notify_one();
+        }
+        if closures.closed.iter().any(|closure| !matches!(closure, Closure::Token(_))) {
+            let is_closed = |closure| closures.closed.contains(&closure);
+            self.listener.close_sessions(|owner| {
+                owner.origin.clone().is_some_and(|(key, node, _)| {
+                    is_closed(Closure::Key(key)) || is_closed(Closure::Node(node))
+                })
+            });
+        }
+        if closures.everything {
+            self.look_up_again().await;
+        }
+    }
+
+    /// Ends the sessions whose keys cannot be confirmed, when it is no longer known what was revoked.
+    async fn look_up_again(&self) {
+        let owners = self.listener.owners().into_iter().filter(|owner| owner.origin.is_some());
+        let checks = stream::iter(owners).map(|owner| async move {
+            let present = self.keys.find_in_cluster(&owner.identity, (Ipv4Addr::UNSPECIFIED, 0).into()).await;
+            (!present.is_ok_and(|present| present.is_some_and(|present| present.key == owner.key)))
+                .then_some(owner.identity)
+        });
+        let gone: Vec<Option<Vec<u8>>> = checks.buffer_unordered(LOOKUPS_MAX).collect().await;
+        let gone: HashSet<Vec<u8>> = gone.into_iter().flatten().collect();
+        if !gone.is_empty() {
+            self.listener.close_sessions(|owner| gone.contains(&owner.identity));
+        }
+    }
+}

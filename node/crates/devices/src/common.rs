@@ -1,0 +1,69 @@
+//! What TR-069, OMA DM and LwM2M share.
+//!
+//! `login` and `registry` identify devices, and `sessions` holds the open sessions. `commands` and `results` connect a session to the
+//! commands in the tree; `writer`, `stored` and `typed` store what a device reports. `wake`, `located` and `hooks` run the jobs of
+//! nodes, and `trace` records messages for an operator.
+
+pub(crate) mod commands;
+pub(crate) mod hooks;
+pub(crate) mod located;
+pub(crate) mod login;
+pub(crate) mod registry;
+pub(crate) mod results;
+pub(crate) mod sessions;
+pub(crate) mod stored;
+pub(crate) mod trace;
+pub(crate) mod typed;
+pub(crate) mod wake;
+pub(crate) mod writer;
+
+use banyan_http::Response;
+use banyan_management::edit::{Addition, Change};
+use banyan_model::query::{DeviceState, NewObject, ParameterChange};
+use banyan_program::clock;
+use bytes::Bytes;
+use http::{StatusCode, header};
+
+/// Retry-After for a session that cannot begin, in seconds.
+const RETRY_AFTER: u32 = 30;
+/// Number of the change that gives a device its credentials for connection requests.
+pub(crate) const CREDENTIALS: u64 = 0;
+/// Prefix of the address of a device behind NAT, as stored in the tree.
+pub(crate) const DATAGRAM_SCHEME: &str = "udp://";
+
+/// Returns the changes that applications wait for.
+pub(crate) fn changes(state: &DeviceState) -> impl Iterator<Item = Change> {
+    state.changes.iter().map(|ParameterChange { number, parameters, deleted, .. }| Change {
+        number: *number,
+        parameters: parameters.clone(),
+        deleted: deleted.clone(),
+    })
+}
+
+/// Returns the objects that applications want the device to add.
+pub(crate) fn additions(state: &DeviceState) -> Vec<Addition> {
+    let addition = |NewObject { path, place, parameters }: &NewObject| Addition {
+        key: path.to_string(),
+        place: place.clone(),
+        parameters: parameters.clone(),
+    };
+    state.additions.iter().map(addition).collect()
+}
+
+/// Returns the seconds since 1970.
+pub(crate) fn now() -> u64 {
+    clock::since_1970().as_secs()
+}
+
+pub(crate) fn plain(status: StatusCode, text: &str) -> Response {
+    let mut response = Response::new(Bytes::copy_from_slice(text.as_bytes()).into());
+    *response.status_mut() = status;
+    response
+}
+
+/// Refuses a session that cannot begin now.
+pub(crate) fn try_later(why: &str) -> Response {
+    let mut response = plain(StatusCode::SERVICE_UNAVAILABLE, why);
+    response.headers_mut().insert(header::RETRY_AFTER, RETRY_AFTER.into());
+    response
+}

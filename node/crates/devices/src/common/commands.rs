@@ -1,0 +1,147 @@
+//! Commands of a device, between its session and the execInstances in the tree.
+//!
+//! A command is STARTED in the tree before it is sent, by an update that only one session can make. So no two sessions send
+//! it, whatever fails meanwhile.
+
+use banyan_client::{Client, RequestError};
+use banyan_management::cwmp::{Command, CommandEnd, CommandKind, SendRecord};
+use banyan_model::{
+    Body, Entity, Method, Operation, Path, Representation, RequestPrimitive, ResourceType, StatusCode,
+    Timestamp, Value, command_values, execute, primitive::Conditions, query::OpenCommand,
+};
+use tokio::time::Instant;
+
+/// Names of results that are written when a command is sent.
+const SENT_TIME: &str = "sentTime";
+const SOFTWARE: &str = "softwareVersion";
+
+/// Tries to write the end of a command that others change at the same time.
+const TRIES: usize = 5;
+
+/// Returns the commands as sessions know them. One of an unknown type is left out.
+pub(crate) fn of_session(open: &[OpenCommand]) -> Vec<Command> {
+    open.iter().filter_map(command).collect()
+}
+
+fn command(open: &OpenCommand) -> Option<Command> {
+    let results = pairs(open.representation.get("execResult"));
+    let result =
+        |name| results.iter().find(|(result_name, _)| result_name == name).map(|(_, value)| value.as_str());
+    let sent_at = result(SENT_TIME).and_then(Timestamp::parse);
+    let mut arguments = pairs(open.representation.get("execReqArgs"));
+    arguments.retain(|(name, _)| name != execute::ACTION);
+    Some(Command {
+        key: name(&open.path).to_owned(),
+        kind: CommandKind::of(&open.cmd_type)?,
+        arguments,
+        send_record: sent_at.map(|at| SendRecord {
+            at: u64::try_from(at.0 / 1_000).unwrap_or_default(),
+            software: result(SOFTWARE).unwrap_or_default().to_owned(),
+        }),
+        is_cancelled: open.representation.text("execStatus") == Some("CANCELLING"),
+    })
+}
+
+/// Records that a command is sent now. Returns false if it must not be sent: another session has it, it was cancelled, or the
+/// cluster did not confirm.
+pub(crate) async fn start(
+    client: &Client,
+    open: &mut OpenCommand,
+    now: Timestamp,
+    software: &str,
+    deadline: Instant,
+) -> Result<bool, RequestError> {
+    let results = vec![(SENT_TIME, now.to_string()), (SOFTWARE, software.to_owned())];
+    write(client, open, "STARTED", results, deadline).await
+}
+
+/// Records the end of a command. One that has ended already, or is gone, stays as it is.
+pub(crate) async fn end(
+    client: &Client,
+    mgmt_objs: &Path,
+    open: &mut Vec<OpenCommand>,
+    command_end: &CommandEnd,
+    deadline: Instant,
+) -> Result<(), RequestError> {
+    for _ in 0..TRIES {
+        let Some(index) = open.iter().position(|open| name(&open.path) == command_end.key) else {
+            return Ok(());
+        };
+        let old_results = pairs(open[index].representation.get("execResult"));
+        let sent_time =
+            old_results.into_iter().find(|(name, _)| name == SENT_TIME).map(|(_, time)| (SENT_TIME, time));
+        let (code, text) =
+            command_end.fault.as_ref().map_or(("0", ""), |fault| (fault.code.as_str(), fault.text.as_str()));
+        let mut results = vec![("faultCode", code.to_owned()), ("faultString", text.to_owned())];
+        results.extend(sent_time.into_iter().chain(command_end.results.iter().cloned()));
+        if write(client, &mut open[index], "FINISHED", results, deadline).await? {
+            let command = open.remove(index);
+            return end_action(client, &command, command_end.fault.is_none(), deadline).await;
+        }
+        // It was cancelled, or another session has written its end.
+        *open = client.device(mgmt_objs, deadline).await?.commands;
+    }
+    Err(RequestError::Refused(format!("{} keeps changing", command_end.key)))
+}
+
+/// Reports the end of a command where the action that began it is reported.
+async fn end_action(
+    client: &Client,
+    command: &OpenCommand,
+    is_success: bool,
+    deadline: Instant,
+) -> Result<(), RequestError> {
+    let arguments = pairs(command.representation.get("execReqArgs"));
+    let Some((_, action)) = arguments.into_iter().find(|(name, _)| name == execute::ACTION) else {
+        return Ok(());
+    };
+    let scl = client.map().borrow().as_ref().map(|map| map.scl.clone());
+    let Some((scl, path)) = scl.and_then(|scl| scl.local_path(&action).map(|path| (scl, path))) else {
+        return Ok(());
+    };
+    // `<reporting>/<actions>/<action>`
+    let reporting = path.parent().and_then(|actions| actions.parent()).unwrap_or_default();
+    let retrieve = RequestPrimitive::new(Method::Retrieve, reporting.clone(), Entity(scl.base));
+    let Body::Representation(stored) = client.submit(retrieve, deadline).await?.body else { return Ok(()) };
+    let Some(representation) = execute::action_ended(&stored, &action, is_success) else { return Ok(()) };
+    let operation =
+        Operation::Update { path: reporting.clone(), representation, conditions: Conditions::default() };
+    client.operate(&reporting.subtree(), &operation, deadline).await.map(drop)
+}
+
+/// Writes an execInstance unless it has changed. Returns false if it has.
+async fn write(
+    client: &Client,
+    open: &mut OpenCommand,
+    status: &str,
+    results: Vec<(&'static str, String)>,
+    deadline: Instant,
+) -> Result<bool, RequestError> {
+    let mut representation = Representation::new(ResourceType::ExecInstance);
+    representation.set("execStatus", Value::Text(status.to_owned()));
+    representation.set(
+        "execResult",
+        command_values::results(results.into_iter().map(|(name, value)| (name.to_owned(), value))),
+    );
+    let conditions = Conditions { if_match: vec![open.etag.clone()], ..Conditions::default() };
+    let operation =
+        Operation::Update { path: open.path.clone(), representation: representation.clone(), conditions };
+    let answer = client.operate(&open.path.subtree(), &operation, deadline).await?;
+    if answer.status != StatusCode::Ok {
+        return Ok(false);
+    }
+    for (name, value) in representation.attributes {
+        open.representation.set(name, value);
+    }
+    open.etag = answer.etag.unwrap_or_default();
+    Ok(true)
+}
+
+fn name(path: &Path) -> &str {
+    path.name().unwrap_or_default()
+}
+
+/// Returns the names and values in execReqArgs or execResult.
+fn pairs(list: Option<&Value>) -> Vec<(String, String)> {
+    command_values::pairs(list).map(|(name, value)| (name.to_owned(), value.trim().to_owned())).collect()
+}

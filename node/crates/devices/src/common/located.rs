@@ -1,0 +1,162 @@
+//! Writes the position of a device into the locationContainers of applications.
+//!
+//! A locationContainer of type LOCATION_SERVER_BASED wants the position of the device whose scl is among its searchStrings. Its
+//! application gets it if it may read what the device is.
+
+use super::{
+    hooks::Hooks,
+    now,
+    stored::{Tree, check_status},
+};
+use crate::metrics::DeviceMetrics;
+use banyan_client::Client;
+use banyan_edge_core::outbound::{Delivery, Outbound};
+use banyan_management::location::Position;
+use banyan_model::{
+    Body, Entity, Method, Path, Representation, RequestPrimitive, ResourceType, Scl, StatusCode, Timestamp,
+    Value, admit,
+    filter::FilterCriteria,
+    query::DEVICE_INFO,
+    value::{Content, ContentForm},
+};
+use banyan_program::error_chain::with_causes;
+use banyan_proto::v1::{DeliveryJob, EdgeAbility, delivery_job::What};
+use futures_util::future::BoxFuture;
+use http::StatusCode as StatusCodeOfHttp;
+use std::{sync::Arc, time::Duration};
+use tokio::time::Instant;
+use tracing::{info, warn};
+
+const MEDIA_TYPE: &str = "application/json";
+
+/// Asks the operator's location server where devices are.
+pub(crate) struct Locator {
+    pub(crate) client: Client,
+    pub(crate) scl: Scl,
+    pub(crate) hooks: Arc<Hooks>,
+    pub(crate) metrics: Arc<DeviceMetrics>,
+}
+
+impl Outbound for Locator {
+    fn ability(&self) -> EdgeAbility {
+        EdgeAbility::Positions
+    }
+
+    fn deliver<'a>(&'a self, job: &'a DeliveryJob, limit: Duration) -> BoxFuture<'a, Delivery> {
+        Box::pin(async move {
+            let Some(What::Locate(scl)) = &job.what else {
+                return Delivery::failed(
+                    job.job,
+                    "not a question for a position".to_owned(),
+                    "undeliverable",
+                );
+            };
+            match self.locate(&job.contact, scl, limit).await {
+                Ok(status) => Delivery::answered(job.job, status),
+                Err(failure) => {
+                    warn!(scl, failure, "the location server was asked in vain");
+                    Delivery::failed(job.job, failure, "unanswered")
+                }
+            }
+        })
+    }
+}
+
+impl Locator {
+    /// Writes the position of the device of this scl for the applications that want it. `device`: what the server calls it.
+    /// Returns the status of HTTP that says as much.
+    ///
+    /// # Errors
+    /// The reason, for the log.
+    async fn locate(&self, device: &str, scl: &str, limit: Duration) -> Result<StatusCodeOfHttp, String> {
+        let now = Timestamp(i64::try_from(now()).unwrap_or(i64::MAX).saturating_mul(1_000));
+        let path = self.scl.local_path(scl).ok_or_else(|| format!("{scl} is no scl here"))?;
+        let answer = self.hooks.position(device, path.name().unwrap_or_default(), now, limit).await;
+        let counters = &self.metrics.positions;
+        let position = match answer {
+            Ok(Some(position)) => position,
+            Ok(None) => {
+                counters.unknown.inc();
+                return Ok(StatusCodeOfHttp::NOT_FOUND);
+            }
+            Err(error) => {
+                counters.failed.inc();
+                return Err(with_causes(&error));
+            }
+        };
+        let tree = Tree { client: &self.client, scl: &self.scl, deadline: Instant::now() + limit };
+        tree.write_position(&path, &position, "server").await?;
+        counters.found.inc();
+        Ok(StatusCodeOfHttp::OK)
+    }
+}
+
+impl Tree<'_> {
+    /// Adds an instance with the position to every container that wants it. `source`: who knows it.
+    ///
+    /// # Errors
+    /// The reason, as the tree gives it.
+    pub(crate) async fn write_position(
+        &self,
+        device: &Path,
+        position: &Position,
+        source: &str,
+    ) -> Result<(), String> {
+        let mut search =
+            RequestPrimitive::new(Method::Retrieve, admit::discovery(), Entity(self.scl.base.clone()));
+        let search_string = vec![self.scl.address(device)];
+        search.filter = Ok(FilterCriteria { search_string, ..FilterCriteria::default() });
+        let discovery = self.send(search).await?;
+        let Body::Representation(representation) = &discovery.body else { return Ok(()) };
+        let Some(Value::List(uris)) = representation.get("discoveryURI") else { return Ok(()) };
+        for container in uris.iter().filter_map(|uri| self.scl.local_path(uri)) {
+            if self.wants_position(&container, device).await? {
+                let content = content(position, source);
+                let instances = container.child("contentInstances");
+                let latest = instances.child("latest").child("content");
+                let latest = self.ask(Method::Retrieve, &latest, Body::None).await?;
+                if matches!(latest.body, Body::Raw { bytes, .. } if bytes == content.bytes) {
+                    continue;
+                }
+                let mut instance = Representation::new(ResourceType::ContentInstance);
+                instance.set("content", Value::Content(content));
+                check_status(&self.ask(Method::Create, &instances, Body::Representation(instance)).await?)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns true for a container that the SCL fills, of an application that may read about the device.
+    async fn wants_position(&self, container: &Path, device: &Path) -> Result<bool, String> {
+        let application = match container.segments() {
+            [applications, application, ..] if applications == "applications" => application.as_str(),
+            _ => return Ok(false),
+        };
+        let answer = self.ask(Method::Retrieve, container, Body::None).await?;
+        let is_filled_here = matches!(&answer.body, Body::Representation(container)
+            if container.text("locationContainerType") == Some("LOCATION_SERVER_BASED"));
+        if !is_filled_here {
+            return Ok(false);
+        }
+        let application = Path::scl_base().child("applications").child(application);
+        let device_info = device.child("mgmtObjs").child(DEVICE_INFO);
+        let request =
+            RequestPrimitive::new(Method::Retrieve, device_info, Entity(self.scl.address(&application)));
+        let may_read = self.send(request).await?.status == StatusCode::Ok;
+        if !may_read {
+            info!(%container, %device, "an application does not get the position of a device that it may not read");
+        }
+        Ok(may_read)
+    }
+}
+
+fn content(position: &Position, source: &str) -> Content {
+    let Position { latitude, longitude, accuracy, time } = position;
+    let accuracy = accuracy.map_or(String::new(), |metres| format!(",\"acc\":{metres}"));
+    // The device wrote the time; a quotation mark would end the string.
+    let time: String = time.chars().filter(|c| c.is_ascii_alphanumeric() || "-:.+".contains(*c)).collect();
+    let text = format!(
+        "{{\"lat\":{latitude},\"lon\":{longitude}{accuracy},\"time\":\"{time}\",\"src\":\"{source}\"}}"
+    );
+    Content { content_type: Some(MEDIA_TYPE.to_owned()), bytes: text.into(), form: ContentForm::Binary }
+}

@@ -1,0 +1,121 @@
+//! Devices that the cluster knows: `banyan ctl device add` (decisions 55 and 86).
+//!
+//! The keys' group has a root key for each of them, and the password is made from it. An edge caches an account for an hour, or
+//! until one of its keys is revoked. While the edge receives no revocation updates, it queries the cluster for every request.
+
+use banyan_client::{
+    Client, RequestError,
+    keys::{Closures, ResolvedKey},
+};
+use banyan_edge_core::{
+    cluster::Revocable,
+    guard::ANSWER_WITHIN,
+    guard::{Removals, RevocableCache},
+};
+use banyan_http::identity::device_password;
+use banyan_model::{
+    Timestamp,
+    security::{KeyRef, M2mNodeId},
+};
+use banyan_program::clock;
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use std::{net::SocketAddr, sync::Arc};
+use tokio::time::Instant;
+
+/// Account of a device in the cluster.
+pub(crate) struct RegisteredDevice {
+    /// The password in use, followed by any that replace it once they are used.
+    pub(crate) passwords: Vec<Password>,
+    /// The id of its scl.
+    pub(crate) scl: String,
+    node: M2mNodeId,
+    /// Time at which the first of its keys expires.
+    expires: Timestamp,
+}
+
+/// A password with the root key that it is made from.
+pub(crate) struct Password {
+    pub(crate) text: String,
+    pub(crate) key: KeyRef,
+}
+
+/// The devices that the cluster knows.
+pub(crate) struct Registry {
+    client: Client,
+    cache: Mutex<RevocableCache<Arc<RegisteredDevice>>>,
+    pub(crate) removals: Removals,
+}
+
+impl Revocable for Registry {
+    fn apply<'a>(&'a self, asked_at: Instant, closures: &'a Closures) -> BoxFuture<'a, ()> {
+        self.cache.lock().apply(asked_at, closures);
+        self.removals.apply(asked_at, closures)
+    }
+}
+
+impl Registry {
+    pub(crate) fn new(client: Client) -> Registry {
+        Registry { removals: Removals::new(client.clone()), client, cache: Mutex::default() }
+    }
+
+    /// Returns the account with this user, scl or alias; `None` if there is none.
+    ///
+    /// # Errors
+    /// The cluster did not answer.
+    pub(crate) async fn find(
+        &self,
+        name: &str,
+        source: SocketAddr,
+    ) -> Result<Option<Arc<RegisteredDevice>>, RequestError> {
+        if name.is_empty() {
+            return Ok(None);
+        }
+        let cached = self.cache.lock().get(name);
+        match cached {
+            Some(None) => Ok(None),
+            Some(Some(device)) if device.expires.0 > clock::now_ms() => Ok(Some(device)),
+            _ => self.ask(name, source).await,
+        }
+    }
+
+    /// Asks the cluster even if the account is known: its password may be new.
+    pub(crate) async fn ask(
+        &self,
+        name: &str,
+        source: SocketAddr,
+    ) -> Result<Option<Arc<RegisteredDevice>>, RequestError> {
+        let generation = self.cache.lock().generation();
+        let deadline = Instant::now() + ANSWER_WITHIN;
+        let keys = self.client.resolve_device(name, &source.to_string(), deadline).await?;
+        let device = RegisteredDevice::of(&keys).map(Arc::new);
+        self.cache.lock().put(name, generation, device.clone().map(|device| (device.node, device)));
+        Ok(device)
+    }
+
+    /// Revokes the earlier passwords of a device that has authenticated with this key for the first time.
+    pub(crate) async fn confirm(&self, key: &KeyRef, source: SocketAddr) -> Result<(), RequestError> {
+        let result = self.client.confirm_key(key, &source.to_string(), Instant::now() + ANSWER_WITHIN).await;
+        // The closure may arrive later than the device's next request.
+        if let KeyRef::Kmr { node, .. } = key {
+            self.cache.lock().close(*node);
+        }
+        result
+    }
+}
+
+impl RegisteredDevice {
+    fn of(keys: &[ResolvedKey]) -> Option<RegisteredDevice> {
+        let password = |key: &ResolvedKey| Password {
+            text: device_password(key.secret.as_slice()),
+            key: key.key.clone(),
+        };
+        let first = keys.first()?;
+        Some(RegisteredDevice {
+            passwords: keys.iter().map(password).collect(),
+            scl: first.scl.clone()?,
+            node: first.node,
+            expires: keys.iter().map(|key| key.expires).min()?,
+        })
+    }
+}

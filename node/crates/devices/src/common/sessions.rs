@@ -1,0 +1,377 @@
+//! Open sessions of devices. A device is known by its cookie, and one that returns none by its certificate or its login.
+//!
+//! Its connection says nothing: a proxy sends the requests of many devices over a few connections. Only where an operator has said
+//! that there is no proxy does it count (decision 61).
+
+use super::{login::Proof, trace::Trace};
+use banyan_management::cwmp::{DeviceId, NAMES_MAX, Session};
+use banyan_model::{Path, query::DeviceState};
+use http::{HeaderMap, header};
+use lru::LruCache;
+use parking_lot::Mutex;
+use std::{
+    collections::HashMap,
+    net::SocketAddr,
+    num::NonZeroUsize,
+    time::{Duration, Instant},
+};
+use tokio::sync::Semaphore;
+
+/// Limit of open sessions.
+const SESSIONS_MAX: usize = 10_000;
+/// Limit of devices that are remembered between their sessions. A further one evicts the least recently seen.
+const MEMORIES_MAX: NonZeroUsize = NonZeroUsize::new(200_000).expect("more than 0");
+/// Silence after which a session may be forgotten.
+const SILENCE: Duration = Duration::from_secs(30);
+/// Time after which a device is asked again what it is.
+const DESCRIBED_FOR: Duration = Duration::from_secs(3_600);
+const COOKIE: &str = "session";
+/// Most long messages that are read at once. Each takes some megabytes.
+const LONG_MAX: usize = 16;
+
+/// The open sessions, by the numbers in their cookies, and what is known of devices between their sessions.
+pub(crate) struct Sessions {
+    /// True if each device has connections of its own.
+    is_direct: bool,
+    state: Mutex<State>,
+    /// Turns for long messages.
+    pub(crate) long_messages: Semaphore,
+}
+
+struct State {
+    sessions: HashMap<u64, OpenSession>,
+    /// Number of the newest session of each device, and of each connection.
+    devices: HashMap<Path, u64>,
+    connections: HashMap<SocketAddr, u64>,
+    memories: LruCache<Path, Memory>,
+}
+
+impl Default for State {
+    fn default() -> State {
+        State {
+            sessions: HashMap::new(),
+            devices: HashMap::new(),
+            connections: HashMap::new(),
+            memories: LruCache::sparse(MEMORIES_MAX),
+        }
+    }
+}
+
+/// Facts about a device that save questions in its next session.
+#[derive(Clone, Debug)]
+pub(crate) struct Memory {
+    /// When it last said what it is.
+    described_at: Option<Instant>,
+    /// The version of its software then.
+    software: String,
+    /// True if it has been asked to report changes of its address.
+    pub(crate) is_notifying: bool,
+    /// Most parameters that it answers at once.
+    pub(crate) names_max: usize,
+}
+
+/// A session between two requests.
+pub(crate) struct OpenSession {
+    number: u64,
+    /// Its scl, or its attachedDevice.
+    pub(crate) device: Path,
+    pub(crate) proof: Proof,
+    connection: SocketAddr,
+    pub(crate) session: Session,
+    /// The tree's part of the session.
+    pub(crate) state: DeviceState,
+    /// True if the device was asked what it is.
+    pub(crate) describes: bool,
+    pub(crate) trace: Trace,
+    last_used: Instant,
+}
+
+/// A session that begins.
+pub(crate) struct NewSession {
+    pub(crate) device: Path,
+    pub(crate) proof: Proof,
+    pub(crate) session: Session,
+    pub(crate) state: DeviceState,
+    pub(crate) describes: bool,
+    pub(crate) trace: Trace,
+}
+
+impl Sessions {
+    /// `is_direct`: no HTTP proxy stands between, so a connection belongs to one device (`devices.direct`).
+    pub(crate) fn new(is_direct: bool) -> Sessions {
+        Sessions { is_direct, state: Mutex::default(), long_messages: Semaphore::new(LONG_MAX) }
+    }
+
+    /// Adds a session and returns its cookie; `None` if there are too many.
+    pub(crate) fn begin(&self, new: NewSession, connection: SocketAddr) -> Option<String> {
+        let mut state = self.state.lock();
+        if state.sessions.len() >= SESSIONS_MAX {
+            state.forget_silent();
+        }
+        if state.sessions.len() >= SESSIONS_MAX {
+            return None;
+        }
+        let number = rand::random();
+        let NewSession { device, proof, session, state: device_state, describes, trace } = new;
+        let last_used = Instant::now();
+        state.add(OpenSession {
+            number,
+            device,
+            proof,
+            connection,
+            session,
+            state: device_state,
+            describes,
+            trace,
+            last_used,
+        });
+        Some(format!("{COOKIE}={number:016x}; Path=/; HttpOnly"))
+    }
+
+    /// Ends the open session of a device, which has forgotten it. Returns true if there was one, and what is known of the
+    /// device. If it left a question unanswered, that may have been too long.
+    pub(crate) fn supersede(&self, device: &Path) -> (bool, Option<Memory>) {
+        let mut state = self.state.lock();
+        let older = state.devices.get(device).copied().and_then(|older| state.remove(older));
+        let is_broken = older.is_some();
+        let unanswered = older.and_then(|older| older.session.unanswered());
+        if let Some(name_count) = unanswered {
+            state.memory(device).names_max = (name_count / 2).max(1);
+        }
+        (is_broken, state.memories.get(device).cloned())
+    }
+
+    /// Takes the session with one of these numbers.
+    pub(crate) fn take(&self, numbers: &[u64]) -> Option<OpenSession> {
+        let mut state = self.state.lock();
+        numbers.iter().find_map(|number| state.remove(*number))
+    }
+
+    /// Takes the session of a device.
+    pub(crate) fn take_of(&self, device: &Path) -> Option<OpenSession> {
+        let mut state = self.state.lock();
+        let number = *state.devices.get(device)?;
+        state.remove(number)
+    }
+
+    /// Takes the latest session on a connection, if that says whose it is.
+    pub(crate) fn take_on(&self, connection: SocketAddr) -> Option<OpenSession> {
+        let mut state = self.state.lock();
+        let number = *state.connections.get(&connection).filter(|_| self.is_direct)?;
+        state.remove(number)
+    }
+
+    /// Returns true if there is a session with one of these numbers.
+    pub(crate) fn has(&self, numbers: &[u64]) -> bool {
+        let state = self.state.lock();
+        numbers.iter().any(|number| state.sessions.contains_key(number))
+    }
+
+    /// Returns the device of the latest session on a connection, as it states itself. Behind a proxy it may be another one than
+    /// that of the next request.
+    pub(crate) fn latest_on(&self, connection: SocketAddr) -> Option<DeviceId> {
+        let state = self.state.lock();
+        let session = state.sessions.get(state.connections.get(&connection)?)?;
+        Some(session.session.device().clone())
+    }
+
+    /// Keeps a session for the next request.
+    pub(crate) fn put_back(&self, session: OpenSession) {
+        let mut state = self.state.lock();
+        // A newer session of the device began meanwhile.
+        if !state.devices.contains_key(&session.device) {
+            state.add(OpenSession { last_used: Instant::now(), ..session });
+        }
+    }
+
+    /// Remembers a device that has said what it is.
+    pub(crate) fn record_description(&self, device: &Path, software: &str) {
+        let mut state = self.state.lock();
+        let memory = state.memory(device);
+        (memory.described_at, memory.software) = (Some(Instant::now()), software.to_owned());
+    }
+
+    /// Remembers a device that has been asked to report changes of its address.
+    pub(crate) fn record_notifying(&self, device: &Path) {
+        self.state.lock().memory(device).is_notifying = true;
+    }
+
+    /// Has a device asked again what it is, because its last description may not reach the tree.
+    pub(crate) fn forget_description(&self, device: &Path) {
+        if let Some(memory) = self.state.lock().memories.get_mut(device) {
+            memory.described_at = None;
+        }
+    }
+}
+
+/// Returns the numbers of sessions in the cookies of a request. Clients and balancers add cookies of their own in any order. Some
+/// devices return the attributes, too, and some write as in RFC 2109: `$Version="1"; session="..."; $Path="/"`.
+pub(crate) fn numbers(headers: &HeaderMap) -> Vec<u64> {
+    let cookies = headers.get_all(header::COOKIE).iter().filter_map(|cookies| cookies.to_str().ok());
+    let pairs = cookies.flat_map(|cookies| cookies.split([';', ','])).filter_map(|pair| pair.split_once('='));
+    let session_cookies = pairs.filter(|(name, _)| name.trim().eq_ignore_ascii_case(COOKIE));
+    session_cookies
+        .filter_map(|(_, value)| u64::from_str_radix(value.trim().trim_matches('"'), 16).ok())
+        .collect()
+}
+
+impl Memory {
+    /// Returns true if the device need not be asked what it is.
+    pub(crate) fn is_fresh(&self, software: Option<&str>) -> bool {
+        self.described_at.is_some_and(|described_at| described_at.elapsed() < DESCRIBED_FOR)
+            && software.is_none_or(|software| software == self.software)
+    }
+}
+
+impl State {
+    fn memory(&mut self, device: &Path) -> &mut Memory {
+        let new = || Memory {
+            described_at: None,
+            software: String::new(),
+            is_notifying: false,
+            names_max: NAMES_MAX,
+        };
+        self.memories.get_or_insert_mut(device.clone(), new)
+    }
+
+    fn add(&mut self, session: OpenSession) {
+        self.devices.insert(session.device.clone(), session.number);
+        self.connections.insert(session.connection, session.number);
+        self.sessions.insert(session.number, session);
+    }
+
+    fn remove(&mut self, number: u64) -> Option<OpenSession> {
+        let session = self.sessions.remove(&number)?;
+        self.devices.remove(&session.device);
+        if self.connections.get(&session.connection) == Some(&number) {
+            self.connections.remove(&session.connection);
+        }
+        Some(session)
+    }
+
+    fn forget_silent(&mut self) {
+        let is_silent = |session: &&OpenSession| session.last_used.elapsed() > SILENCE;
+        let silent: Vec<u64> =
+            self.sessions.values().filter(is_silent).map(|session| session.number).collect();
+        for number in silent {
+            self.remove(number);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use banyan_management::{
+        cwmp::{Envelope, Inform, Message, SessionPlan},
+        edit::Change,
+    };
+    use http::HeaderValue;
+
+    fn device() -> Path {
+        Path::scl_base().child("scls").child("a")
+    }
+
+    fn new() -> NewSession {
+        let inform = Inform::default();
+        let message = Message::Inform(inform.clone());
+        let envelope = Envelope { id: String::new(), version: '0', message };
+        let parameters = (0..32).map(|n| (format!("X.{n}"), String::new())).collect();
+        let plan = SessionPlan {
+            changes: vec![Change { number: 1, parameters, deleted: None }],
+            ..SessionPlan::default()
+        };
+        let session = Session::begin(&envelope, &inform, plan, 0).0;
+        let state = DeviceState::default();
+        let trace = Trace::default();
+        NewSession { device: device(), proof: Proof::Open, session, state, describes: false, trace }
+    }
+
+    fn headers(cookies: &[&str]) -> HeaderMap {
+        let cookie = |cookie: &&str| (header::COOKIE, HeaderValue::from_str(cookie).expect("a cookie"));
+        cookies.iter().map(cookie).collect()
+    }
+
+    #[test]
+    fn a_session_is_found_by_its_cookie_wherever_that_stands() {
+        let sessions = Sessions::new(false);
+        let address = SocketAddr::from(([10, 0, 0, 1], 1));
+        let whole = sessions.begin(new(), address).expect("room");
+        let bare = whole.split(';').next().expect("a pair");
+        let quoted = format!("$Version=\"1\"; {}\"; $Path=\"/\"", bare.replace('=', "=\""));
+        let [first, last] = [format!("{bare}; SERVERID=e1"), format!("SERVERID=e1; {bare}")];
+        let older = format!("session=7; {bare}");
+        for cookies in [
+            &[whole.as_str()][..],
+            &[bare],
+            &[&first],
+            &[&last],
+            &["INGRESSCOOKIE=1700000000.1|2", bare],
+            &[&quoted],
+            &[&quoted.replace(';', ",")],
+            &[&older],
+        ] {
+            let numbers = numbers(&headers(cookies));
+            assert!(sessions.has(&numbers), "{cookies:?}");
+            let open = sessions.take(&numbers).unwrap_or_else(|| panic!("{cookies:?}"));
+            assert_eq!(open.device, device());
+            assert!(sessions.take(&numbers).is_none(), "it is taken");
+            sessions.put_back(open);
+        }
+        for cookies in [&[][..], &["session="], &["SERVERID=e1"], &["mysession=7"]] {
+            assert!(numbers(&headers(cookies)).is_empty(), "{cookies:?}");
+        }
+    }
+
+    #[test]
+    fn a_connection_says_whose_session_it_is_only_without_a_proxy() {
+        let [here, elsewhere] = [1, 2].map(|port| SocketAddr::from(([10, 0, 0, 1], port)));
+        for is_direct in [false, true] {
+            let sessions = Sessions::new(is_direct);
+            sessions.begin(new(), here).expect("room");
+            assert!(sessions.latest_on(here).is_some() && sessions.take_on(elsewhere).is_none());
+            assert_eq!(sessions.take_on(here).is_some(), is_direct);
+            assert_eq!(sessions.take_of(&device()).is_some(), !is_direct, "its login finds it, too");
+        }
+    }
+
+    #[test]
+    fn the_newest_session_of_a_device_counts() {
+        let sessions = Sessions::new(false);
+        let address = SocketAddr::from(([10, 0, 0, 1], 1));
+        let older = sessions.begin(new(), address).expect("room");
+        let open = sessions.take(&numbers(&headers(&[&older]))).expect("open");
+        assert!(matches!(sessions.supersede(&device()), (false, None)), "it is taken");
+        let newer = sessions.begin(new(), address).expect("room");
+        sessions.put_back(open);
+        assert!(sessions.take(&numbers(&headers(&[&older]))).is_none());
+        assert!(sessions.take(&numbers(&headers(&[&newer]))).is_some());
+    }
+
+    #[test]
+    fn a_device_that_left_a_question_unanswered_is_asked_for_less() {
+        let sessions = Sessions::new(false);
+        let address = SocketAddr::from(([10, 0, 0, 1], 1));
+        sessions.record_description(&device(), "1.0");
+        let memory = sessions.supersede(&device()).1.expect("known");
+        assert!(memory.is_fresh(None) && memory.is_fresh(Some("1.0")) && !memory.is_fresh(Some("1.1")));
+        assert_eq!(memory.names_max, NAMES_MAX);
+
+        let mut new = new();
+        new.session.step(None);
+        let names = (0..32).map(|n| format!("Device.X.{n}")).collect();
+        let names = Envelope { id: String::new(), version: '0', message: Message::Names(names) };
+        new.session.step(Some(&names));
+        sessions.begin(new, address).expect("room");
+        let (is_broken, memory) = sessions.supersede(&device());
+        assert_eq!((is_broken, memory.expect("known").names_max), (true, 16));
+    }
+
+    #[test]
+    fn a_full_cache_evicts_only_the_oldest_device() {
+        let sessions = Sessions::new(false);
+        let device = |number: usize| Path::scl_base().child("scls").child(number.to_string());
+        (0..=MEMORIES_MAX.get()).for_each(|number| sessions.record_notifying(&device(number)));
+        assert_eq!([0, 1].map(|number| sessions.supersede(&device(number)).1.is_some()), [false, true]);
+    }
+}

@@ -1,0 +1,208 @@
+//! The resource tree as devices need it: objects of their own data models, and requests in the name of the SCL.
+
+use banyan_client::{Client, RequestError};
+use banyan_management::cwmp::{Fault, ObjectReport};
+use banyan_model::{
+    Body, Entity, Method, Operation, Path, RequestPrimitive, ResponsePrimitive, Scl, StatusCode, Value,
+    primitive::Conditions,
+    query::{REPORTS, WantedObject},
+    value::{Element, Representation},
+};
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// Attribute of a management object without a type of ETSI, and the namespaces of parameters in it.
+pub(crate) const PARAMETERS: &str = "##other";
+const NAMESPACE: &str = "urn:broadband-forum-org:cwmp:datamodel";
+const NAMESPACE_OF_NODES: &str = "urn:banyan:oma-dm";
+/// Name of the element that tells why the device refused an object.
+const FAULT: &str = "fault";
+/// Tries to write into a resource that others change at the same time.
+const TRIES: usize = 5;
+/// Time for a request to write what the device has accepted.
+const AWAITED_FOR: Duration = Duration::from_secs(2);
+const AWAITED_EVERY: Duration = Duration::from_millis(20);
+/// Attributes that applications may set, and that stay.
+pub(crate) const KEPT: [&str; 5] =
+    ["expirationTime", "accessRightID", "searchStrings", "contentType", "description"];
+/// The resource tree, asked in the name of the SCL.
+pub(crate) struct Tree<'a> {
+    pub(crate) client: &'a Client,
+    pub(crate) scl: &'a Scl,
+    pub(crate) deadline: Instant,
+}
+
+impl Tree<'_> {
+    /// Writes parameters of the device into a management object that an application has made for them.
+    ///
+    /// # Errors
+    /// The reason, as the tree gives it.
+    pub(crate) async fn write_parameters(
+        &self,
+        object: &WantedObject,
+        report: &ObjectReport,
+    ) -> Result<(), String> {
+        for _ in 0..TRIES {
+            let answer = self.ask(Method::Retrieve, &object.path, Body::None).await?;
+            let Body::Representation(stored) = &answer.body else {
+                // It was deleted meanwhile.
+                return Ok(());
+            };
+            let children = elements(&object.original, report);
+            if stored.elements() == children {
+                return Ok(());
+            }
+            let mut representation = Representation::new(stored.resource_type);
+            representation.set(PARAMETERS, Value::Any(Element { children, ..Element::default() }));
+            for name in KEPT {
+                if let Some(value) = stored.get(name) {
+                    representation.set(name, value.clone());
+                }
+            }
+            // A request would go to the device.
+            let operation = Operation::Update {
+                path: object.path.clone(),
+                representation,
+                conditions: Conditions {
+                    if_match: answer.etag.into_iter().collect(),
+                    ..Conditions::default()
+                },
+            };
+            let update = self.client.operate(&object.path.subtree(), &operation, self.deadline).await;
+            let update = update.map_err(|error| error.to_string())?;
+            // An application has written something else into it, which stays.
+            if update.status != StatusCode::PreconditionFailed {
+                return check_status(&update);
+            }
+        }
+        Err(format!("{} keeps changing", object.path))
+    }
+
+    /// Waits until a management object has these parameters, but not for long: whoever writes them may have given up.
+    ///
+    /// # Errors
+    /// The reason, as the tree gives it.
+    pub(crate) async fn wait_for(
+        &self,
+        resource: &Path,
+        parameters: &[(String, String)],
+    ) -> Result<(), String> {
+        let until = self.deadline.min(Instant::now() + AWAITED_FOR);
+        while !parameters.is_empty() && Instant::now() < until {
+            let answer = self.ask(Method::Retrieve, resource, Body::None).await?;
+            let Body::Representation(stored) = &answer.body else { return Ok(()) };
+            let has = |(name, value): &(String, String)| {
+                stored.elements().iter().any(|element| element.name == *name && element.text == *value)
+            };
+            if parameters.iter().all(has) {
+                return Ok(());
+            }
+            sleep(AWAITED_EVERY).await;
+        }
+        Ok(())
+    }
+
+    /// Records in the resource of a new object where the device has it, and why the device refused it or its values. `is_first`:
+    /// nobody may have recorded anything before. Returns false if somebody has.
+    ///
+    /// # Errors
+    /// The reason, as the tree gives it.
+    pub(crate) async fn write_new_object(
+        &self,
+        resource: &Path,
+        original: &str,
+        fault: Option<&Fault>,
+        is_first: bool,
+    ) -> Result<bool, String> {
+        let answer = self.ask(Method::Retrieve, resource, Body::None).await?;
+        let (Body::Representation(stored), Some(etag)) = (answer.body, answer.etag) else { return Ok(false) };
+        if is_first && stored.get("originalMO").is_some() {
+            return Ok(false);
+        }
+        let mut children: Vec<Element> =
+            stored.elements().iter().filter(|element| element.namespace != REPORTS).cloned().collect();
+        children.extend(fault.map(fault_element));
+        let mut representation = Representation::new(stored.resource_type);
+        representation.set("originalMO", Value::Text(original.to_owned()));
+        representation.set(PARAMETERS, Value::Any(Element { children, ..Element::default() }));
+        if let Some(right) = stored.get("accessRightID") {
+            representation.set("accessRightID", right.clone());
+        }
+        let conditions = Conditions { if_match: vec![etag], ..Conditions::default() };
+        let operation = Operation::Update { path: resource.clone(), representation, conditions };
+        let update = self.client.operate(&resource.subtree(), &operation, self.deadline).await;
+        Ok(update.map_err(|error| error.to_string())?.status == StatusCode::Ok)
+    }
+
+    /// Writes the address at which the device takes connection requests into its scl.
+    ///
+    /// # Errors
+    /// The reason, as the tree gives it.
+    pub(crate) async fn write_trigger_address(&self, scl: &Path, address: &str) -> Result<(), String> {
+        let name = "remTriggerAddr";
+        let body = Body::Attribute { name: name.to_owned(), value: Value::Text(address.to_owned()) };
+        match self.ask(Method::Update, &scl.child(name), body).await? {
+            // A device needs no password where the edge is open, but its scl.
+            answer if answer.status == StatusCode::NotFound => Err(format!("there is no {scl}")),
+            answer => check_status(&answer),
+        }
+    }
+
+    pub(crate) async fn ask(
+        &self,
+        method: Method,
+        target: &Path,
+        body: Body,
+    ) -> Result<ResponsePrimitive, String> {
+        let request = RequestPrimitive::new(method, target.clone(), Entity(self.scl.base.clone()));
+        self.send(RequestPrimitive { body, ..request }).await
+    }
+
+    pub(crate) async fn send(&self, request: RequestPrimitive) -> Result<ResponsePrimitive, String> {
+        loop {
+            match self.client.submit(request.clone(), self.deadline).await {
+                // Otherwise the device would have to say it all again.
+                Err(RequestError::Busy { retry_after }) if Instant::now() + retry_after < self.deadline => {
+                    sleep(retry_after).await;
+                }
+                answer => return answer.map_err(|error| error.to_string()),
+            }
+        }
+    }
+}
+
+pub(crate) fn check_status(answer: &ResponsePrimitive) -> Result<(), String> {
+    match answer.status {
+        StatusCode::Ok | StatusCode::Created => Ok(()),
+        status => Err(format!("{status:?} {}", answer.info)),
+    }
+}
+
+/// Returns the elements that show an object of a device.
+fn elements(original: &str, report: &ObjectReport) -> Vec<Element> {
+    let namespace = if original.starts_with("./") { NAMESPACE_OF_NODES } else { NAMESPACE };
+    // Some nodes of OMA DM have names that no element can have.
+    let parameters = report.parameters.iter().filter(|(name, _)| is_element_name(name));
+    let element = |(name, text): &(String, String)| Element {
+        namespace: namespace.to_owned(),
+        name: name.clone(),
+        text: text.clone(),
+        ..Element::default()
+    };
+    parameters.map(element).chain(report.fault.as_ref().map(fault_element)).collect()
+}
+
+fn fault_element(fault: &Fault) -> Element {
+    Element {
+        namespace: REPORTS.to_owned(),
+        name: FAULT.to_owned(),
+        text: format!("{} {}", fault.code, fault.text),
+        ..Element::default()
+    }
+}
+
+/// Returns true for a name that an XML element can have.
+fn is_element_name(name: &str) -> bool {
+    let begins = |c: char| c.is_alphabetic() || c == '_';
+    name.starts_with(begins) && name.chars().all(|c| begins(c) || c.is_numeric() || matches!(c, '-' | '.'))
+}

@@ -1,0 +1,107 @@
+//! The messages of a session, for an operator who wants to see them (`banyan ctl device trace`).
+//!
+//! Passwords are left out: the messages go to a terminal.
+
+use banyan_management::edit;
+use banyan_model::query::ParameterChange;
+use std::fmt::Write;
+
+/// Most octets of the messages of a session. Later ones are left out.
+const OCTETS_MAX: usize = 1 << 20;
+/// Stands for a password.
+const HIDDEN: &str = "***";
+
+/// Messages of a session, and the numbers of those who wait for them.
+#[derive(Debug, Default)]
+pub(crate) struct Trace {
+    pub(crate) change_numbers: Vec<u64>,
+    pub(crate) messages: String,
+}
+
+impl Trace {
+    /// Takes those who wait for messages out of the changes.
+    pub(crate) fn take(changes: &mut Vec<ParameterChange>) -> Trace {
+        let (traced, others) = std::mem::take(changes).into_iter().partition(|change| change.is_traced);
+        *changes = others;
+        let traced: Vec<ParameterChange> = traced;
+        Trace { change_numbers: traced.iter().map(|change| change.number).collect(), messages: String::new() }
+    }
+
+    pub(crate) fn add_received(&mut self, message: &str) {
+        self.add("device", message);
+    }
+
+    pub(crate) fn add_sent(&mut self, message: &str) {
+        self.add("edge", message);
+    }
+
+    fn add(&mut self, from: &str, message: &str) {
+        if self.change_numbers.is_empty() || self.messages.len() > OCTETS_MAX {
+            return;
+        }
+        let message = match message.trim() {
+            "" => "(nothing)".to_owned(),
+            message => without_passwords(message),
+        };
+        let _ = writeln!(self.messages, "--- {from}\n{message}");
+    }
+}
+
+/// Returns a message without passwords: elements of such names, and the values that follow such names.
+fn without_passwords(message: &str) -> String {
+    let mut output = String::with_capacity(message.len());
+    let mut is_secret = false;
+    // Each part is a tag and the text after it.
+    for part in message.split_inclusive('<').flat_map(|part| part.split_inclusive('>')) {
+        let is_tag = part.ends_with('>');
+        let text = part.strip_suffix('<').unwrap_or(part);
+        if is_tag {
+            let name = text.trim_end_matches(['>', '/']).split(' ').next().unwrap_or_default();
+            let local = name.rsplit([':', '/']).next().unwrap_or_default();
+            is_secret = match (name.starts_with('/'), local) {
+                (false, "Password" | "Cred") => true,
+                // The value follows the name of a parameter or node.
+                (false, "Value" | "Data") | (true, "Name" | "LocURI" | "Target" | "Source") => is_secret,
+                (_, "Meta" | "Format" | "Type") => is_secret,
+                _ => false,
+            };
+            output.push_str(part);
+        } else if is_secret && !text.trim().is_empty() {
+            output.push_str(HIDDEN);
+            output.push_str(&part[text.len()..]);
+        } else {
+            is_secret |= edit::is_secret(text.trim());
+            output.push_str(part);
+        }
+    }
+    output
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_trace_has_no_passwords() {
+        let value = |name: &str, value: &str| {
+            format!("<P><Name>Device.{name}</Name><Value xsi:type=\"xsd:string\">{value}</Value></P>")
+        };
+        let message = [
+            value("ManagementServer.Password", "one"),
+            value("WiFi.SSID", "home"),
+            "<c:Download><Username>u</Username><Password>two</Password><FileSize>0</FileSize></c:Download>"
+                .to_owned(),
+            "<Cred><Meta><Type>syncml:auth-basic</Type></Meta><Data>three</Data></Cred><Data>1201</Data>"
+                .to_owned(),
+        ]
+        .concat();
+        let output = without_passwords(&message);
+        for secret in ["one", "two", "three"] {
+            assert!(!output.contains(&format!(">{secret}<")), "{output}");
+        }
+        for text in ["home", ">u<", ">0<", "Device.ManagementServer.Password", "xsd:string", ">1201<"] {
+            assert!(output.contains(text), "{text}: {output}");
+        }
+        assert_eq!(output.matches(HIDDEN).count(), 4, "{output}");
+    }
+}

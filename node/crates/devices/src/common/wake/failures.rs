@@ -1,0 +1,68 @@
+//! The latest failures to wake devices, for operators: `banyan ctl device show`.
+//!
+//! They are in the edge's memory and reach the nodes with its report, in the list of refused devices. There they have
+//! [`NO_OUI`] in place of the manufacturer's number, the id of the scl as serial number, and no source.
+
+use super::WakeError;
+use banyan_edge_core::metrics::Strangers;
+use banyan_management::cwmp::DeviceId;
+use banyan_model::Path;
+use banyan_program::error_chain::with_causes;
+use http::StatusCode;
+use std::net::{Ipv4Addr, SocketAddr};
+
+/// Marks a failure. No manufacturer has this number, and `banyan ctl` knows it.
+const NO_OUI: &str = "wake";
+/// Limit of failures in the list, which has 100 places and is for refused devices first.
+const FAILURES_MAX: usize = 30;
+
+/// Keeps the reason why a device was not woken, and forgets it when it was. Returns true if the reason is a new one.
+pub(super) fn record(strangers: &Strangers, device: &Path, answer: &Result<StatusCode, WakeError>) -> bool {
+    let nowhere = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
+    let id =
+        |scl: &str| DeviceId { oui: NO_OUI.to_owned(), serial_number: scl.to_owned(), ..DeviceId::default() };
+    let scl = device.name().unwrap_or_default();
+    let mut failures = strangers.list();
+    failures.retain(|failure| failure.oui == NO_OUI);
+    strangers.remove(&id(scl), nowhere);
+    let why = match answer {
+        Ok(status) if status.is_success() => return false,
+        Ok(StatusCode::UNAUTHORIZED) => "the device refuses the credentials".to_owned(),
+        Ok(status) => format!("the device answers {status}"),
+        Err(error) => with_causes(error),
+    };
+    let index = failures.iter().position(|failure| failure.serial_number == scl);
+    let previous = index.map(|index| failures.swap_remove(index));
+    if failures.len() >= FAILURES_MAX
+        && let Some(oldest) = failures.iter().min_by_key(|failure| failure.at_ms)
+    {
+        strangers.remove(&id(&oldest.serial_number), nowhere);
+    }
+    strangers.add(&id(scl), "", nowhere, &why);
+    previous.is_none_or(|previous| previous.why != why)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_latest_failures_are_listed_until_the_device_is_woken() {
+        let strangers = Strangers::default();
+        let scl = |id: usize| Path::scl_base().child("scls").child(id.to_string());
+        let reasons = || strangers.list().into_iter().map(|failure| failure.why).collect::<Vec<_>>();
+        assert!(record(&strangers, &scl(1), &Err(WakeError::NoPort)));
+        assert!(record(&strangers, &scl(1), &Ok(StatusCode::UNAUTHORIZED)));
+        assert!(!record(&strangers, &scl(1), &Ok(StatusCode::UNAUTHORIZED)), "that is known");
+        assert_eq!(reasons(), ["the device refuses the credentials"]);
+        record(&strangers, &scl(1), &Ok(StatusCode::OK));
+        assert!(reasons().is_empty());
+        let stranger = DeviceId { serial_number: "s".to_owned(), ..DeviceId::default() };
+        strangers.add(&stranger, "", SocketAddr::from(([192, 0, 2, 1], 7)), "unknown user");
+        let busy = Ok(StatusCode::SERVICE_UNAVAILABLE);
+        assert!((0..200).all(|id| record(&strangers, &scl(id), &busy)));
+        let reasons = reasons();
+        assert_eq!(reasons.len(), FAILURES_MAX + 1);
+        assert!(reasons.iter().any(|why| why == "unknown user"), "{reasons:?}");
+    }
+}

@@ -1,0 +1,238 @@
+//! The commands of a device: those that execute a resource, and the update of its firmware.
+//!
+//! An update has no state at the edge. Each session looks at the device's object 5, and does what that asks for.
+
+use super::session::{Reply, Session, SessionError, invalid};
+use crate::common::{commands, now};
+use banyan_coap::protocol::{Code, Message, TEXT, option};
+use banyan_management::{
+    cwmp::{Command, CommandEnd, CommandKind, Fault},
+    edit::Outcome,
+    lwm2m::{
+        Entry, ResourcePath, Value,
+        firmware::{self, Progress},
+        objects,
+    },
+};
+use banyan_net::Share;
+use banyan_program::error_chain::with_causes;
+use bytes::Bytes;
+use std::time::Duration;
+use tracing::warn;
+
+/// Limit for a package that goes through the edge.
+const PACKAGE_BYTES_MAX: usize = 16 << 20;
+const FETCHED_WITHIN: Duration = Duration::from_secs(60);
+/// The time for a command that was sent, unless its argument `minutes` says it.
+const MINUTES: u64 = 60;
+
+/// The end of a command; `None` while it runs.
+type End = Option<Result<(), Fault>>;
+
+impl Session<'_> {
+    /// Sends the commands that wait, and looks at those that run. `has_registered`: the device has just started.
+    pub(super) async fn run_commands(&mut self, has_registered: bool) -> Result<(), SessionError> {
+        let mut is_updating = false;
+        for command in commands::of_session(&self.state.commands) {
+            let is_download = command.kind == CommandKind::Download;
+            let end = match &command.send_record {
+                None if command.is_cancelled => Some(Err(invalid("cancelled before it was sent".to_owned()))),
+                // A restart would end the update, and so would another one.
+                None if is_updating => None,
+                None if is_download => self.begin_update(&command).await?,
+                None => self.execute(&command).await?,
+                Some(_) if is_download => self.follow_update(&command).await?,
+                // Its answer was lost, or the device restarted before it had sent one.
+                Some(_) if has_registered && argument(&command, "resource").is_none() => Some(Ok(())),
+                Some(_) => None,
+            };
+            match end.or_else(|| overdue(&command)) {
+                Some(result) => {
+                    let end = CommandEnd { key: command.key, fault: result.err(), results: Vec::new() };
+                    self.store(Outcome::Ended(end)).await?;
+                }
+                None => is_updating |= is_download,
+            }
+        }
+        Ok(())
+    }
+
+    async fn execute(&mut self, command: &Command) -> Result<End, SessionError> {
+        let usual = match command.kind {
+            CommandKind::Reboot => "/3/0/4",
+            CommandKind::Reset => "/3/0/5",
+            CommandKind::ScheduleInform => "/1/0/8",
+            _ => return Ok(Some(Err(invalid("LwM2M has no such command".to_owned())))),
+        };
+        let resource = argument(command, "resource").unwrap_or(usual);
+        let Some(path) = ResourcePath::parse(resource).filter(|path| path.ids().len() == 3) else {
+            return Ok(Some(Err(invalid(format!("resource: {resource:?} is none, such as {usual}")))));
+        };
+        if !self.record_start(&command.key, "").await? {
+            return Ok(None);
+        }
+        let mut request = Message::new(Code::POST);
+        if let Some(arguments) = argument(command, "arguments") {
+            request.set_number(option::CONTENT_FORMAT, TEXT);
+            request.payload = arguments.to_owned().into();
+        }
+        Ok(Some(self.request(request, &path).await?.map(drop)))
+    }
+
+    async fn begin_update(&mut self, command: &Command) -> Result<End, SessionError> {
+        let Some(url) = argument(command, "url") else {
+            return Ok(Some(Err(invalid("url: missing".to_owned()))));
+        };
+        let entries = match self.read_update().await? {
+            Ok(entries) => entries,
+            Err(fault) => return Ok(Some(Err(fault))),
+        };
+        // Keeps the package's share of the edge's memory.
+        let mut share = Share::default();
+        let (resource, value) = if firmware::needs_push(&entries, url) {
+            match self.fetch(url, &mut share).await? {
+                Ok(package) => (0, Value::Opaque(package)),
+                Err(fault) => return Ok(Some(Err(fault))),
+            }
+        } else {
+            (1, Value::Text(url.to_owned()))
+        };
+        let version = self.firmware_version().await?;
+        // The blocks and the result of an earlier attempt would be taken for those of this one.
+        if [3, 5].iter().any(|resource| objects::integer(&entries, *resource).is_some_and(|value| value != 0))
+            && let Err(Fault { code, text }) = self.clear_update().await?
+        {
+            return Ok(Some(Err(Fault {
+                code,
+                text: format!("an earlier update cannot be cleared: {text}"),
+            })));
+        }
+        self.observe(&update(&[3]), None).await?;
+        if !self.record_start(&command.key, &version).await? {
+            return Ok(None);
+        }
+        if let Err(fault) = self.write(&update(&[resource]), &value).await? {
+            return Ok(Some(Err(fault)));
+        }
+        self.advance_update(command, false).await
+    }
+
+    /// Reads the object; resource by resource if the device refuses the whole.
+    async fn read_update(&mut self) -> Reply<Vec<Entry>> {
+        if let Ok(entries) = self.read(&update(&[])).await? {
+            return Ok(Ok(entries));
+        }
+        let mut entries = Vec::new();
+        for (resource, is_needed) in [(3, true), (5, true), (8, false), (9, false)] {
+            match self.read(&update(&[resource])).await? {
+                Ok(values) => entries.extend(values),
+                Err(fault) if is_needed => return Ok(Err(fault)),
+                Err(_) => {}
+            }
+        }
+        Ok(Ok(entries))
+    }
+
+    /// Ends an update by an empty URI, or by an empty package if the device takes no URI.
+    async fn clear_update(&mut self) -> Reply<Message> {
+        match self.write(&update(&[1]), &Value::Text(String::new())).await? {
+            Ok(response) => Ok(Ok(response)),
+            Err(_) => self.write(&update(&[0]), &Value::Opaque(vec![0])).await,
+        }
+    }
+
+    async fn follow_update(&mut self, command: &Command) -> Result<End, SessionError> {
+        if command.is_cancelled {
+            let result = self.clear_update().await?;
+            return Ok(Some(result.and_then(|_| Err(invalid("cancelled".to_owned())))));
+        }
+        let before = command.send_record.as_ref().map_or("", |record| &record.software);
+        let version = self.firmware_version().await?;
+        self.advance_update(command, !before.is_empty() && !version.is_empty() && version != before).await
+    }
+
+    async fn advance_update(
+        &mut self,
+        command: &Command,
+        has_new_version: bool,
+    ) -> Result<End, SessionError> {
+        let entries = match self.read_update().await? {
+            Ok(entries) => entries,
+            Err(_) if has_new_version => return Ok(Some(Ok(()))),
+            // A device that installs may refuse for a while.
+            Err(Fault { code, text }) => {
+                warn!(device = %self.device.path, code, why = text, "the state of a firmware update cannot be read");
+                return Ok(is_overdue(command)
+                    .then(|| Err(Fault { code, text: format!("outcome unknown: {text}") })));
+            }
+        };
+        Ok(match firmware::progress(&entries, has_new_version) {
+            Progress::Running => None,
+            Progress::Downloaded => {
+                self.request(Message::new(Code::POST), &update(&[2])).await?.err().map(Err)
+            }
+            Progress::Done => Some(Ok(())),
+            Progress::Failed(result, text) => {
+                Some(Err(Fault { code: result.to_string(), text: text.to_owned() }))
+            }
+        })
+    }
+
+    async fn firmware_version(&mut self) -> Result<String, SessionError> {
+        let entries = self.read(&ResourcePath::of(&[3, 0, 3])).await?.unwrap_or_default();
+        Ok(objects::text(&entries, 3).unwrap_or_default())
+    }
+
+    /// Fetches a package for a device. While the edge has no memory for it, the command waits.
+    async fn fetch(&self, url: &str, share: &mut Share) -> Reply<Vec<u8>> {
+        let fetch = async {
+            let request = http::Request::get(url).body(Bytes::new()).map_err(|error| error.to_string())?;
+            let response =
+                self.server.files.open(request, FETCHED_WITHIN).await.map_err(|error| with_causes(&error))?;
+            if !response.status().is_success() {
+                return Err(format!("HTTP status {}", response.status()));
+            }
+            let mut body = response.into_body();
+            let mut package = Vec::new();
+            while let Some(part) = body.next().await.map_err(|error| with_causes(&error))? {
+                if package.len() + part.len() > PACKAGE_BYTES_MAX {
+                    return Err(format!("more than {PACKAGE_BYTES_MAX} octets"));
+                }
+                // It is copied once more when it is sent.
+                if let Err(refusal) = self.server.budget.grow(share, 2 * (package.len() + part.len())) {
+                    return Ok(Err(SessionError::Tree(refusal.info)));
+                }
+                package.extend_from_slice(&part);
+            }
+            Ok(Ok(package))
+        };
+        match tokio::time::timeout(FETCHED_WITHIN, fetch)
+            .await
+            .unwrap_or_else(|_| Err("it takes too long".to_owned()))
+        {
+            Ok(package) => package.map(Ok),
+            Err(why) => Ok(Err(invalid(format!("url: the edge cannot fetch it: {why}")))),
+        }
+    }
+}
+
+/// Returns a path in the object Firmware Update.
+pub(super) fn update(below: &[u16]) -> ResourcePath {
+    ResourcePath::of(&[&[5, 0], below].concat())
+}
+
+fn argument<'a>(command: &'a Command, wanted: &str) -> Option<&'a str> {
+    let value =
+        command.arguments.iter().rev().find(|(name, _)| name == wanted).map(|(_, value)| value.as_str());
+    value.filter(|value| !value.is_empty())
+}
+
+fn is_overdue(command: &Command) -> bool {
+    let minutes = argument(command, "minutes").and_then(|minutes| minutes.parse().ok()).unwrap_or(MINUTES);
+    command.send_record.as_ref().is_some_and(|record| now().saturating_sub(record.at) / 60 >= minutes)
+}
+
+fn overdue(command: &Command) -> End {
+    let text = "outcome unknown: the device did not report it in time".to_owned();
+    is_overdue(command).then(|| Err(Fault { code: "9002".to_owned(), text }))
+}

@@ -1,0 +1,342 @@
+//! One round of requests to a device: what it is, the changes that applications wait for, its commands, the objects that
+//! applications want to see, and its observations.
+
+use super::{Device, LwM2m};
+use crate::common::{trace::Trace, writer::Statement};
+use banyan_coap::protocol::{Code, LinkError, Message, OCTETS, TEXT, option};
+use banyan_management::{
+    cwmp::{Fault, ObjectReport},
+    edit::Outcome,
+    lwm2m::{self, Entry, Registration, ResourcePath, TLV, Value, objects, tlv},
+};
+use banyan_model::{
+    Timestamp,
+    contact::LWM2M_SCHEME,
+    query::{DeviceState, NewObject, ParameterChange},
+};
+use std::time::Duration;
+use tokio::time::Instant;
+use tracing::{debug, warn};
+
+/// A device that was heard within this time is taken to listen.
+const HEARD_LATELY: Duration = Duration::from_secs(2);
+
+/// The command that executes any resource, and its type: that of the least harmful one, the trigger of an update.
+const EXECUTE: (&str, &str) = ("execute", "SCHEDULEINFORM");
+
+/// The work for a device that no task in the tree stands for.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Needs {
+    /// It has registered, so it is asked what it is.
+    pub(super) description: bool,
+    pub(super) observations: bool,
+    /// The objects that have parameters already are read again.
+    pub(super) objects: bool,
+}
+
+impl Needs {
+    pub(super) const ALL: Needs = Needs { description: true, observations: true, objects: true };
+}
+
+/// The reason why a session ends early. What is left is done in the next one.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum SessionError {
+    #[error(transparent)]
+    Device(#[from] LinkError),
+    #[error("{0}")]
+    Tree(String),
+}
+
+/// The device's answer to a request: what it has sent, or why it refuses.
+pub(super) type Reply<T> = Result<Result<T, Fault>, SessionError>;
+
+pub(super) struct Session<'a> {
+    pub(super) server: &'a LwM2m,
+    pub(super) device: &'a Device,
+    pub(super) registration: Registration,
+    pub(super) needs: Needs,
+    pub(super) state: DeviceState,
+    trace: Trace,
+}
+
+impl<'a> Session<'a> {
+    pub(super) fn new(server: &'a LwM2m, device: &'a Device, needs: Needs) -> Session<'a> {
+        let registration = device.contact.lock().registration.clone();
+        Session {
+            server,
+            device,
+            registration,
+            needs,
+            state: DeviceState::default(),
+            trace: Trace::default(),
+        }
+    }
+
+    pub(super) async fn run(mut self) {
+        let device = self.device;
+        match self.work().await {
+            Ok(()) => self.server.results.report_trace(&device.path, self.trace).await,
+            Err(error) => {
+                match error {
+                    SessionError::Device(_) => {
+                        self.server.metrics.lwm2m.silent.inc();
+                        debug!(device = %device.path, %error, "the tasks of a device wait for its next message");
+                    }
+                    SessionError::Tree(_) => {
+                        self.server.metrics.sessions.unstored.inc();
+                        warn!(device = %device.path, %error, "a session ends: the cluster did not answer");
+                    }
+                }
+                let needs = &mut device.contact.lock().needs;
+                needs.description |= self.needs.description;
+                needs.observations |= self.needs.observations;
+                // So the next message of the device begins another session.
+                needs.objects = true;
+            }
+        }
+    }
+
+    async fn work(&mut self) -> Result<(), SessionError> {
+        let server = self.server;
+        let state =
+            server.client.device(&self.device.path.child("mgmtObjs"), server.results.deadline()).await;
+        self.state = state.map_err(|error| SessionError::Tree(error.to_string()))?;
+        self.trace = Trace::take(&mut self.state.changes);
+        let has_registered = self.needs.description;
+        // Somebody who only wakes it waits for a sign of life. A device without an address has not been described.
+        let is_woken = !self.trace.change_numbers.is_empty() || self.state.changes.iter().any(is_empty);
+        let lacks_address = self.state.trigger_address.is_none() && self.device.path.segments().len() == 2;
+        if has_registered || is_woken || lacks_address {
+            self.describe().await?;
+        }
+        self.needs.description = false;
+        for change in self.state.changes.clone() {
+            let result = self.change(&change).await?;
+            self.store(Outcome::Changed(change.number, result)).await?;
+        }
+        for addition in self.state.additions.clone() {
+            self.add(&addition).await?;
+        }
+        if self.needs.observations {
+            self.observe_all().await?;
+            self.needs.observations = false;
+        }
+        self.read_objects().await?;
+        // Last, because the device may restart.
+        self.run_commands(has_registered).await
+    }
+
+    async fn describe(&mut self) -> Result<(), SessionError> {
+        let entries = self.read_device().await?;
+        let mut location = Vec::new();
+        if self.registration.has(&[6, 0]) {
+            location = self.read(&ResourcePath::of(&[6, 0])).await?.unwrap_or_default();
+        }
+        let path = &self.device.path;
+        let address =
+            path.name().filter(|_| path.segments().len() == 2).map(|name| format!("{LWM2M_SCHEME}:{name}"));
+        let statement = Statement {
+            device: path.clone(),
+            trigger_address: address.filter(|address| Some(address) != self.state.trigger_address.as_ref()),
+            objects: objects::of_device(
+                &entries,
+                &self.registration.endpoint,
+                self.registration.has(&[5, 0]),
+            ),
+            position: objects::position(&location, |seconds| {
+                Timestamp(seconds.saturating_mul(1_000)).to_string()
+            }),
+            parameters: Vec::new(),
+            described_software: None,
+        };
+        self.server.writer.write(self.server.scl.clone(), statement, self.server.results.timeout).await;
+        self.server.tree().add_command(path, EXECUTE).await.map_err(SessionError::Tree)
+    }
+
+    /// Reads the object Device; resource by resource if the device knows only text.
+    async fn read_device(&mut self) -> Result<Vec<Entry>, SessionError> {
+        let instance = ResourcePath::of(&[3, 0]);
+        if !self.registration.objects.iter().any(|path| path.ids()[0] == 3) {
+            return Ok(Vec::new());
+        }
+        if let Ok(Ok(entries)) = self.read(&instance).await {
+            return Ok(entries);
+        }
+        let mut entries = Vec::new();
+        for resource in objects::DEVICE_RESOURCES {
+            entries.extend(self.read(&instance.child(resource)).await?.unwrap_or_default());
+        }
+        Ok(entries)
+    }
+
+    async fn change(&mut self, change: &ParameterChange) -> Reply<()> {
+        for (name, text) in &change.parameters {
+            let path = ResourcePath::parse(name).filter(|path| path.ids().len() >= 3);
+            let Some((value, path)) = path.and_then(|path| Some((self.value(&path, text)?, path))) else {
+                return Ok(Err(invalid(format!("{name}: is no resource, or {text:?} is not of its type"))));
+            };
+            if let Err(fault) = self.write(&path, &value).await? {
+                return Ok(Err(fault));
+            }
+            // No update tells of a lifetime that the server has written.
+            if let ([1, _, 1], Some(lifetime)) = (path.ids(), text.trim().parse().ok()) {
+                self.registration.lifetime = lifetime;
+                self.device.contact.lock().registration.lifetime = lifetime;
+                let link = self.device.contact.lock().link.clone();
+                self.server
+                    .store_registration(&self.device.path, &self.registration, &link)
+                    .await
+                    .map_err(SessionError::Tree)?;
+            }
+        }
+        match change.deleted.as_deref().and_then(ResourcePath::parse) {
+            Some(path) => match self.request(Message::new(Code::DELETE), &path).await? {
+                Err(fault) if fault.code != Code::NOT_FOUND.to_string() => Ok(Err(fault)),
+                _ => Ok(Ok(())),
+            },
+            None => Ok(Ok(())),
+        }
+    }
+
+    async fn add(&mut self, addition: &NewObject) -> Result<(), SessionError> {
+        let key = addition.path.to_string();
+        let object = ResourcePath::parse(&addition.place).filter(|object| object.ids().len() == 1);
+        let resource = |(name, text): &(String, String)| {
+            let id = name.trim_start_matches('r').parse().ok()?;
+            Some((id, self.value(&object.as_ref()?.child(0).child(id), text)?))
+        };
+        let resources: Option<Vec<_>> = addition.parameters.iter().map(resource).collect();
+        if !self.record_start(&key, "").await? {
+            return Ok(());
+        }
+        let result = match object.zip(resources) {
+            Some((object, resources)) => {
+                let mut request = Message::new(Code::POST);
+                request.set_number(option::CONTENT_FORMAT, TLV);
+                request.payload = tlv::write(&resources).into();
+                self.request(request, &object).await?
+            }
+            None => Err(invalid(
+                "an instance is added to an object, with resources such as r5750 of their types".to_owned(),
+            )),
+        };
+        let location = result.as_ref().ok().and_then(|response| response.texts(option::LOCATION_PATH).pop());
+        let object = location.map(|instance| format!("{}/{instance}", addition.place.trim_end_matches('/')));
+        self.store(Outcome::Added { key, object: object.unwrap_or_default(), fault: result.err() }).await
+    }
+
+    async fn read_objects(&mut self) -> Result<(), SessionError> {
+        let is_changed = |original: &str| {
+            self.state
+                .changes
+                .iter()
+                .flat_map(|change| &change.parameters)
+                .any(|(name, _)| name.starts_with(original))
+        };
+        // The request that has changed an object writes it.
+        let mut wanted = self.state.objects.clone();
+        wanted.retain(|object| (self.needs.objects || !object.is_filled) && !is_changed(&object.original));
+        for object in wanted {
+            let Some(path) = ResourcePath::parse(&object.original).filter(|path| path.ids().len() >= 2)
+            else {
+                continue;
+            };
+            let parameter = |entry: &Entry| Some((entry.path.parameter()?, printable(&entry.value)));
+            let report = match self.read(&path).await? {
+                Ok(entries) => {
+                    ObjectReport { parameters: entries.iter().filter_map(parameter).collect(), fault: None }
+                }
+                Err(fault) => ObjectReport { parameters: Vec::new(), fault: Some(fault) },
+            };
+            self.server.tree().write_parameters(&object, &report).await.map_err(SessionError::Tree)?;
+        }
+        Ok(())
+    }
+
+    /// Records that the device now gets something that it must get only once, if it listens. Returns false if it must not.
+    pub(super) async fn record_start(&mut self, key: &str, software: &str) -> Result<bool, SessionError> {
+        if self.device.contact.lock().last_heard.elapsed() > HEARD_LATELY {
+            // Any answer will do.
+            drop(self.read(&ResourcePath::of(&[3, 0, 0])).await?);
+        }
+        let server = self.server;
+        Ok(server.results.record_start(&server.scl, &self.device.path, &mut self.state, software, key).await)
+    }
+
+    pub(super) async fn store(&mut self, outcome: Outcome) -> Result<(), SessionError> {
+        let server = self.server;
+        server
+            .results
+            .store_outcomes(&server.scl, &self.device.path, &mut self.state, vec![outcome])
+            .await
+            .map_err(SessionError::Tree)
+    }
+
+    pub(super) async fn read(&mut self, path: &ResourcePath) -> Reply<Vec<Entry>> {
+        let mut request = Message::new(Code::GET);
+        // Every device of 1.0 has it; later ones choose.
+        if self.registration.version == "1.0" && path.ids().len() < 3 {
+            request.set_number(option::ACCEPT, TLV);
+        }
+        Ok(self.request(request, path).await?.and_then(|response| {
+            let format = response.number(option::CONTENT_FORMAT);
+            lwm2m::read(format, path, &response.payload, &self.server.resources)
+                .map_err(|error| invalid(format!("{path}: {error}")))
+        }))
+    }
+
+    pub(super) async fn write(&mut self, path: &ResourcePath, value: &Value) -> Reply<Message> {
+        let mut request = Message::new(Code::PUT);
+        let (format, payload) = match value {
+            Value::Opaque(octets) => (OCTETS, octets.clone()),
+            Value::Boolean(value) => (TEXT, u8::from(*value).to_string().into_bytes()),
+            value => (TEXT, value.to_string().into_bytes()),
+        };
+        request.set_number(option::CONTENT_FORMAT, format);
+        request.payload = payload.into();
+        self.request(request, path).await
+    }
+
+    /// Sends a request to a path of the device, by the way that it has used last.
+    pub(super) async fn request(&mut self, mut request: Message, path: &ResourcePath) -> Reply<Message> {
+        let target = format!("{}{path}", self.registration.root);
+        target
+            .split('/')
+            .filter(|segment| !segment.is_empty())
+            .for_each(|segment| request.add(option::URI_PATH, segment.to_owned()));
+        let method = ["GET", "POST", "PUT", "DELETE"][usize::from(request.code.0 - 1)];
+        self.trace.add_sent(&format!("{method} {target}, {} octets", request.payload.len()));
+        let link = self.device.contact.lock().link.clone();
+        let response = match link.exchange(request, self.server.limits).await {
+            Err(LinkError::Blocks(why)) => return Ok(Err(invalid(format!("{path}: {why}")))),
+            response => response?,
+        };
+        self.device.contact.lock().last_heard = Instant::now();
+        self.trace.add_received(&format!("{}, {} octets", response.code, response.payload.len()));
+        if response.code.is_success() {
+            return Ok(Ok(response));
+        }
+        Ok(Err(Fault {
+            code: response.code.to_string(),
+            text: format!("the device refuses {method} {path}"),
+        }))
+    }
+
+    fn value(&self, path: &ResourcePath, text: &str) -> Option<Value> {
+        Value::parse(text, self.server.resources.kind(path))
+    }
+}
+
+/// Returns the fault of something that was not sent, or of an answer that cannot be read.
+pub(super) fn invalid(text: String) -> Fault {
+    Fault { code: Code::BAD_REQUEST.to_string(), text }
+}
+
+fn is_empty(change: &ParameterChange) -> bool {
+    change.parameters.is_empty() && change.deleted.is_none()
+}
+
+/// Returns a value without the characters that no document can have.
+fn printable(value: &Value) -> String {
+    value.to_string().chars().filter(|c| !c.is_control() || c.is_whitespace()).collect()
+}

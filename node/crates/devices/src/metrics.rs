@@ -1,0 +1,105 @@
+//! Counters for managed devices.
+
+use banyan_edge_core::metrics::{ProtocolMetrics, Strangers};
+use banyan_metrics::{Page, counters};
+use std::{fmt, sync::Arc};
+
+#[derive(Debug, Default)]
+pub(crate) struct DeviceMetrics {
+    pub(crate) sessions: DeviceSessions,
+    pub(crate) wakes: Wakes,
+    pub(crate) commands: CommandCounters,
+    pub(crate) positions: Positions,
+    pub(crate) lwm2m: LwM2mCounters,
+    /// The edge's list of rejected devices.
+    pub(crate) strangers: Arc<Strangers>,
+}
+
+counters! {
+    /// Events of LwM2M devices.
+    pub(crate) struct LwM2mCounters {
+        registered = "registered",
+        updated = "updated",
+        deregistered = "deregistered",
+        bootstrapped = "bootstrapped",
+        refused = "refused",
+        /// A message with values was stored.
+        values = "values",
+        /// A device did not answer; its tasks wait.
+        silent = "silent",
+    }
+}
+
+counters! {
+    /// Sessions of managed devices, by result.
+    pub(crate) struct DeviceSessions {
+        done = "done",
+        refused = "refused",
+        full = "full",
+        unstored = "unstored",
+        broken = "broken",
+    }
+}
+
+counters! {
+    /// Requests to managed devices to open a session, by result.
+    pub(crate) struct Wakes {
+        confirmed = "confirmed",
+        refused = "refused",
+        unanswered = "unanswered",
+    }
+}
+
+counters! {
+    /// Commands of managed devices that have ended, by result.
+    pub(crate) struct CommandCounters {
+        done = "done",
+        failed = "failed",
+    }
+}
+
+counters! {
+    /// Questions to the operator's location server, by result.
+    pub(crate) struct Positions {
+        found = "found",
+        unknown = "unknown",
+        failed = "failed",
+    }
+}
+
+impl CommandCounters {
+    pub(crate) fn count(&self, is_done: bool) {
+        let counter = if is_done { &self.done } else { &self.failed };
+        counter.inc();
+    }
+}
+
+impl ProtocolMetrics for DeviceMetrics {
+    fn write(&self, page: &mut Page<'_>) -> fmt::Result {
+        page.counts(
+            "edge_device_sessions",
+            "Sessions of managed devices, by result.",
+            "result",
+            self.sessions.all(),
+        )?;
+        page.counts(
+            "edge_device_wakes",
+            "Requests to managed devices to open a session, by result.",
+            "result",
+            self.wakes.all(),
+        )?;
+        page.counts(
+            "edge_device_commands",
+            "Commands of managed devices that have ended, by result.",
+            "result",
+            self.commands.all(),
+        )?;
+        page.counts(
+            "edge_device_positions",
+            "Questions to the operator's location server, by result.",
+            "result",
+            self.positions.all(),
+        )?;
+        page.counts("edge_lwm2m_events", "Events of LwM2M devices, by kind.", "event", self.lwm2m.all())
+    }
+}

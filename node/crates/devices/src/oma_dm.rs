@@ -1,0 +1,488 @@
+//! Devices that are managed by OMA DM, on the listeners of TR-069: their messages differ in the content type.
+//!
+//! A device's user is its id (`./DevInfo/DevId`). The server logs in at the device with the same password. Commands wait in the
+//! tree as for TR-069, and are marked there before they are sent.
+//!
+//! Only the first message has to prove who sends it. The reply names an address with a secret number for the further ones, so
+//! nobody else can go on with the session. A device that ignores it is known by its connection, if that is its own: an HTTP proxy
+//! sends the messages of many devices over one.
+
+use crate::{
+    common::{
+        additions, changes, commands,
+        login::{Authenticated, dm_device},
+        now, plain,
+        trace::Trace,
+        writer::Statement,
+    },
+    config,
+    server::service::Devices,
+};
+use banyan_http::Response;
+use banyan_management::{
+    cwmp::SessionPlan,
+    dm::{self, NextStep, Request, Scheme, Session, UnsentReason, Work},
+};
+use banyan_model::{Path, Scl, query::DeviceState};
+use banyan_net::Peer;
+use http::{HeaderMap, HeaderValue, StatusCode, Uri, header, request::Parts};
+use lru::LruCache;
+use parking_lot::Mutex;
+use std::{
+    cmp::Reverse,
+    collections::{HashMap, HashSet},
+    net::SocketAddr,
+    num::NonZeroUsize,
+    time::{Duration, Instant},
+};
+use tracing::{info, warn};
+
+/// Beginning of the content types of OMA DM.
+const MEDIA_TYPES: &str = "application/vnd.syncml";
+/// Name of the server at devices.
+pub(crate) const SERVER_ID: &str = "banyan";
+const HMAC: &str = "x-syncml-hmac";
+/// Limit of open sessions.
+const SESSIONS_MAX: usize = 10_000;
+/// Limit of remembered nonces. A device whose nonce was evicted demands another login, which costs one message.
+const NONCES_MAX: NonZeroUsize = NonZeroUsize::new(100_000).expect("more than 0");
+/// Limit of messages in a row without a login. A device needs no more than two to learn the nonce; some try for ever.
+const LOGINS_MAX: u32 = 4;
+/// Silence after which a session may be forgotten.
+const SILENCE: Duration = Duration::from_secs(300);
+
+/// Name of a session's number in its address.
+const NUMBER: &str = "session";
+
+/// The open sessions.
+pub(crate) struct DmSessions {
+    open: Mutex<OpenSessions>,
+    /// The nonces that devices expect next.
+    nonces: Mutex<LruCache<String, String>>,
+    /// True if no proxy is in front.
+    is_direct: bool,
+}
+
+impl From<&config::Devices> for DmSessions {
+    fn from(settings: &config::Devices) -> DmSessions {
+        let nonces = Mutex::new(LruCache::sparse(NONCES_MAX));
+        DmSessions { open: Mutex::default(), nonces, is_direct: settings.direct }
+    }
+}
+
+impl DmSessions {
+    /// Returns true if this is the address of a session whose device has logged in.
+    pub(crate) fn has(&self, uri: &Uri) -> bool {
+        let Some(Some(number)) = number_in(uri) else { return false };
+        self.open.lock().by_number.get(&number).is_some_and(|open| open.authenticated.is_some())
+    }
+}
+
+/// Returns the number of the session in an address; `Some(None)` if it is malformed.
+fn number_in(uri: &Uri) -> Option<Option<u64>> {
+    let mut pairs = uri.query()?.split('&').filter_map(|pair| pair.split_once('='));
+    pairs.find(|(name, _)| *name == NUMBER).map(|(_, number)| u64::from_str_radix(number, 16).ok())
+}
+
+#[derive(Default)]
+struct OpenSessions {
+    by_number: HashMap<u64, OpenSession>,
+    /// Numbers of sessions by the connection of the latest message.
+    connections: HashMap<SocketAddr, u64>,
+}
+
+impl OpenSessions {
+    /// Takes the session that a request belongs to. `connection`: if only one device has it.
+    fn take(&mut self, uri: &Uri, connection: Option<SocketAddr>) -> Option<OpenSession> {
+        let number = match number_in(uri) {
+            Some(number) => number?,
+            None => *self.connections.get(&connection?)?,
+        };
+        self.remove(number)
+    }
+
+    /// Returns true if a device answers in its session without the address that it was given for that.
+    fn is_lost(&self, request: &Request, connection: SocketAddr) -> bool {
+        let latest = self.connections.get(&connection).and_then(|number| self.by_number.get(number));
+        let is_open = |open: &&OpenSession| open.is_repeated || open.session.is_logged_in();
+        latest.filter(is_open).is_some_and(|open| open.session.precedes(request))
+    }
+
+    fn remove(&mut self, number: u64) -> Option<OpenSession> {
+        let open = self.by_number.remove(&number)?;
+        if self.connections.get(&open.connection) == Some(&number) {
+            self.connections.remove(&open.connection);
+        }
+        Some(open)
+    }
+
+    /// Keeps a session for the next message. Returns false if there are too many.
+    fn put(&mut self, open: OpenSession) -> bool {
+        if self.by_number.len() >= SESSIONS_MAX {
+            self.make_room();
+        }
+        if self.by_number.len() >= SESSIONS_MAX {
+            return false;
+        }
+        self.connections.insert(open.connection, open.number);
+        self.by_number.insert(open.number, open);
+        true
+    }
+
+    /// Removes the silent sessions, all but the newest of each device, and the older half of those without a login. So neither
+    /// one device nor a client without a password can use up the limit. A device can repeat its login in a new session.
+    fn make_room(&mut self) {
+        let mut sessions: Vec<&OpenSession> = self.by_number.values().collect();
+        sessions.sort_unstable_by_key(|open| Reverse(open.last_used));
+        let mut anonymous_left = sessions.iter().filter(|open| open.authenticated.is_none()).count() / 2;
+        let mut devices = HashSet::new();
+        let mut evicted = Vec::new();
+        for open in sessions {
+            let stays = if open.authenticated.is_some() {
+                devices.insert(&open.device)
+            } else {
+                let stays = anonymous_left > 0;
+                anonymous_left = anonymous_left.saturating_sub(1);
+                stays
+            };
+            if !stays || open.last_used.elapsed() >= SILENCE {
+                evicted.push(open.number);
+            }
+        }
+        for number in evicted {
+            self.remove(number);
+        }
+    }
+}
+
+struct OpenSession {
+    number: u64,
+    connection: SocketAddr,
+    session: Session,
+    /// The device's id.
+    user: String,
+    device: Path,
+    /// The passwords that it may log in with; none if it is unknown.
+    passwords: Vec<(String, Authenticated)>,
+    /// The credential that it has logged in with.
+    authenticated: Option<Authenticated>,
+    /// True if operators know that its login was refused.
+    is_refused: bool,
+    /// True if it took the place of a session that the device did not find again.
+    is_repeated: bool,
+    /// The tree's part; `None` until the device has logged in.
+    work: Option<(DeviceState, Work)>,
+    /// Reports of before that.
+    early_reports: Vec<dm::Report>,
+    trace: Trace,
+    last_used: Instant,
+}
+
+/// Returns true for a message of OMA DM.
+pub(crate) fn is_dm(headers: &HeaderMap) -> bool {
+    let media_type = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
+    media_type.is_some_and(|media_type| media_type.trim().to_ascii_lowercase().starts_with(MEDIA_TYPES))
+}
+
+impl Devices {
+    /// Answers a message of a device.
+    pub(crate) async fn answer_dm(&self, scl: &Scl, head: &Parts, body: &[u8], peer: &Peer) -> Response {
+        let text = |name: &str| head.headers.get(name).and_then(|value| value.to_str().ok());
+        let media_type = text(header::CONTENT_TYPE.as_str()).unwrap_or_default();
+        let request = match Request::read(media_type, text(HMAC), body) {
+            Ok(request) => request,
+            Err(error) => return plain(StatusCode::BAD_REQUEST, &error.to_string()),
+        };
+        let user = request.device();
+        let connection = Some(peer.address).filter(|_| self.dm.is_direct);
+        let open_session = self.dm.open.lock().take(&head.uri, connection);
+        let open_session = open_session.filter(|open| open.session.expects(&request));
+        let (mut open, proved, report) = match open_session {
+            Some(mut open) => {
+                open.connection = peer.address;
+                let candidates = if open.authenticated.is_some() { &[][..] } else { &open.passwords };
+                let proved = self.proved_password(&user, candidates, &request);
+                if let Some((password, _)) = &proved {
+                    open.session.set_password(&user, password);
+                }
+                let report = open.session.receive(request, self.logins.nonces(), now());
+                (open, proved, report)
+            }
+            None => {
+                let passwords = match self.logins.passwords(scl, &user, peer.address).await {
+                    Ok(passwords) => passwords,
+                    Err(response) => return *response,
+                };
+                let proved = self.proved_password(&user, &passwords, &request);
+                let (password, device) = match proved.as_ref().or(passwords.first()) {
+                    Some((password, authenticated)) => (password.clone(), authenticated.device.clone()),
+                    // An unknown device gets a password that nobody knows, so that it learns nothing.
+                    None => (format!("{:032x}", rand::random::<u128>()), Path::default()),
+                };
+                let account = dm::Account {
+                    device_secret: dm::secret(&user, &password),
+                    server_id: SERVER_ID.to_owned(),
+                    server_password: password,
+                    next_nonce: self.dm.nonces.lock().get(&user).cloned().unwrap_or_default(),
+                    weakest: if peer.secure || self.logins.takes_plaintext() {
+                        Scheme::Basic
+                    } else {
+                        Scheme::Md5
+                    },
+                };
+                let is_repeated = self.dm.open.lock().is_lost(&request, peer.address);
+                let (session, report) = Session::begin(account, request, self.logins.nonces(), now());
+                let number = rand::random();
+                let session = session.with_query(&format!("{NUMBER}={number:016x}"));
+                let connection = peer.address;
+                let last_used = Instant::now();
+                let open = OpenSession {
+                    number,
+                    connection,
+                    session,
+                    user,
+                    device,
+                    passwords,
+                    authenticated: None,
+                    is_refused: false,
+                    is_repeated,
+                    work: None,
+                    early_reports: Vec::new(),
+                    trace: Trace::default(),
+                    last_used,
+                };
+                (open, proved, report)
+            }
+        };
+        open.early_reports.push(report);
+        if !open.session.is_logged_in() {
+            if let Some((times, why)) = open.session.failed_logins() {
+                self.note_failed_login(&mut open, why);
+                if times >= LOGINS_MAX {
+                    return plain(StatusCode::FORBIDDEN, "this device cannot log in");
+                }
+            }
+            let reply = open.session.reply(Vec::new());
+            return self.send_reply(open, reply);
+        }
+        if let Err(response) = self.check_credential(scl, &mut open, proved.map(|(_, proved)| proved)).await {
+            return *response;
+        }
+        if open.is_repeated {
+            // It would get the same questions for ever.
+            let why = "it ignores RespURI: devices.direct lets it in if there is no proxy";
+            self.note_failed_login(&mut open, why);
+            return plain(StatusCode::FORBIDDEN, "send further messages to the address in RespURI");
+        }
+        match self.next_commands(scl, &mut open).await {
+            Ok(commands) => {
+                let mut unsent = commands.clone();
+                let reply = open.session.reply(commands);
+                unsent.retain(|command| reply.unsent.contains(&(command.id, UnsentReason::Later)));
+                if let Some((_, work)) = &mut open.work {
+                    work.put_back(unsent);
+                }
+                open.trace.add_received(&dm::shown(media_type, body));
+                open.trace.add_sent(&dm::shown(reply.media_type, &reply.body));
+                if reply.is_last {
+                    self.results.report_trace(&open.device, std::mem::take(&mut open.trace)).await;
+                    self.end_dm(scl, &open).await;
+                }
+                self.send_reply(open, reply)
+            }
+            Err(why) => {
+                // Without an answer the device reports it again in its next session.
+                warn!(device = %open.device, why, "a session ends: the cluster did not answer");
+                self.metrics.sessions.unstored.inc();
+                plain(StatusCode::SERVICE_UNAVAILABLE, "try again later")
+            }
+        }
+    }
+
+    /// Returns the password that a message proves.
+    fn proved_password(
+        &self,
+        user: &str,
+        passwords: &[(String, Authenticated)],
+        request: &Request,
+    ) -> Option<(String, Authenticated)> {
+        let is_proved =
+            |password: &str| request.proves(&dm::secret(user, password), self.logins.nonces(), now());
+        passwords.iter().find(|(password, _)| is_proved(password)).cloned()
+    }
+
+    /// Checks that the credential of a device that has logged in is still valid, and counts its message. `proved`: the
+    /// credential of this message, if the device logs in with it.
+    ///
+    /// # Errors
+    /// The response that ends the session.
+    async fn check_credential(
+        &self,
+        scl: &Scl,
+        open: &mut OpenSession,
+        proved: Option<Authenticated>,
+    ) -> Result<(), Box<Response>> {
+        let revoked = || Box::new(plain(StatusCode::FORBIDDEN, "this credential is no longer valid"));
+        let is_login = proved.is_some();
+        let authenticated = proved.or(open.authenticated.take()).ok_or_else(revoked)?;
+        if is_login {
+            self.count_device(scl, &open.device)?;
+        } else {
+            self.wait_for_turn(scl, &open.device).await;
+        }
+        let is_valid =
+            self.logins.is_still_valid(scl, &open.device, &authenticated.proof, open.connection).await?
+                && (!is_login || self.logins.admit(&authenticated, open.connection).await?);
+        if !is_valid {
+            self.record_revoked_session(&open.device);
+            return Err(revoked());
+        }
+        open.authenticated = Some(authenticated);
+        Ok(())
+    }
+
+    /// Tells operators that a device cannot log in. An unknown one has been told of already.
+    fn note_failed_login(&self, open: &mut OpenSession, why: &str) {
+        if open.device.segments().is_empty() {
+            return;
+        }
+        self.metrics.strangers.add(&dm_device(&open.user), &open.user, open.connection, why);
+        if !std::mem::replace(&mut open.is_refused, true) {
+            self.metrics.sessions.refused.inc();
+            warn!(user = open.user, source = %open.connection, why, "the login of a device was refused");
+        }
+    }
+
+    /// Takes the reports of a device and returns the commands for it.
+    async fn next_commands(&self, scl: &Scl, open: &mut OpenSession) -> Result<Vec<dm::Command>, String> {
+        let (state, work) = match &mut open.work {
+            Some(work) => work,
+            none => {
+                let state = self.client.device(&open.device.child("mgmtObjs"), self.deadline()).await;
+                let mut state = state.map_err(|error| error.to_string())?;
+                info!(device = %open.device, "a device has logged in by OMA DM");
+                self.metrics.strangers.remove(&dm_device(&open.user), open.connection);
+                open.trace = Trace::take(&mut state.changes);
+                let plan = SessionPlan {
+                    mapping: self.mapping.clone(),
+                    commands: commands::of_session(&state.commands),
+                    changes: changes(&state).collect(),
+                    additions: additions(&state),
+                    objects: state.objects.iter().map(|object| object.original.clone()).collect(),
+                    ..SessionPlan::default()
+                };
+                none.insert((state, Work::new(plan, now())))
+            }
+        };
+        for report in open.early_reports.drain(..) {
+            work.take(&report);
+        }
+        loop {
+            let next = match work.next_step() {
+                NextStep::Record(key) => {
+                    let software = work.software().to_owned();
+                    let is_recorded =
+                        self.results.record_start(scl, &open.device, state, &software, &key).await;
+                    work.recorded(is_recorded)
+                }
+                next => next,
+            };
+            self.results.store_outcomes(scl, &open.device, state, work.take_outcomes()).await?;
+            if let NextStep::Send(commands) = next {
+                return Ok(commands);
+            }
+        }
+    }
+
+    /// Writes what the device has said.
+    async fn end_dm(&self, scl: &Scl, open: &OpenSession) {
+        let Some((state, work)) = &open.work else { return };
+        let parameters = state.objects.iter().map(|object| {
+            let values = work.parameters_of(&object.original);
+            (object.clone(), values)
+        });
+        let statement = Statement {
+            device: open.device.clone(),
+            trigger_address: None,
+            objects: work.objects(),
+            position: work.position(),
+            parameters: parameters.filter(|(_, values)| !values.is_empty()).collect(),
+            described_software: None,
+        };
+        self.writer.write(scl.clone(), statement, self.timeout).await;
+    }
+
+    /// Sends the reply, and keeps the session for the next message.
+    fn send_reply(&self, mut open: OpenSession, reply: dm::Reply) -> Response {
+        if open.session.is_logged_in() {
+            let next_nonce = open.session.next_nonce().to_owned();
+            self.dm.nonces.lock().put(open.user.clone(), next_nonce);
+        }
+        if !reply.is_last {
+            open.last_used = Instant::now();
+            if !self.dm.open.lock().put(open) {
+                self.metrics.sessions.full.inc();
+                return plain(StatusCode::SERVICE_UNAVAILABLE, "too many devices at once");
+            }
+        }
+        let mut response = Response::new(bytes::Bytes::from(reply.body).into());
+        let headers = response.headers_mut();
+        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(reply.media_type));
+        if let Some(hmac) = reply.hmac.and_then(|hmac| HeaderValue::try_from(hmac).ok()) {
+            headers.insert(HMAC, hmac);
+        }
+        response
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::common::login::Proof;
+    use banyan_management::login::Nonces;
+
+    /// Returns a session in which this device has logged in, or nobody has.
+    fn session(number: u64, device: Option<&str>) -> OpenSession {
+        let message = "<SyncML><SyncHdr><VerProto>DM/1.2</VerProto><MsgID>1</MsgID><Source><LocURI>a</LocURI></Source>\
+            </SyncHdr><SyncBody><Final/></SyncBody></SyncML>";
+        let request =
+            Request::read("application/vnd.syncml.dm+xml", None, message.as_bytes()).expect("a message");
+        let account = dm::Account {
+            device_secret: String::new(),
+            server_id: SERVER_ID.to_owned(),
+            server_password: String::new(),
+            next_nonce: String::new(),
+            weakest: Scheme::Md5,
+        };
+        let path = Path::scl_base().child("scls").child(device.unwrap_or("unknown"));
+        let authenticated =
+            Authenticated { device: path.clone(), proof: Proof::Open, is_new_password: false };
+        OpenSession {
+            number,
+            connection: SocketAddr::from(([192, 0, 2, 1], 1)),
+            session: Session::begin(account, request, &Nonces::new(&[0; 32]), 0).0,
+            user: "a".to_owned(),
+            device: path,
+            passwords: Vec::new(),
+            authenticated: device.map(|_| authenticated),
+            is_refused: false,
+            is_repeated: false,
+            work: None,
+            early_reports: Vec::new(),
+            trace: Trace::default(),
+            last_used: Instant::now(),
+        }
+    }
+
+    #[test]
+    fn one_client_cannot_use_up_the_sessions() {
+        for client in [None, Some("busy")] {
+            let mut sessions = OpenSessions::default();
+            assert!(sessions.put(session(0, Some("other"))));
+            for number in 1..=SESSIONS_MAX as u64 {
+                assert!(sessions.put(session(number, client)), "{client:?} {number}");
+            }
+            assert!(sessions.by_number.len() < SESSIONS_MAX && sessions.by_number.contains_key(&0));
+        }
+    }
+}

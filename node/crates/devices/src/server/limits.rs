@@ -1,0 +1,43 @@
+//! The guard's checks on the listeners for devices.
+//!
+//! A request that would open a session is rejected above a rate limit, and the device retries later. A request within a session
+//! waits for its turn instead, because a session of many requests would otherwise never finish.
+
+use super::service::Devices;
+use crate::common::{plain, sessions};
+use banyan_http::Response;
+use banyan_model::{Entity, Path, ResponsePrimitive, Scl};
+use banyan_net::Peer;
+use http::{StatusCode, header, request::Parts};
+
+impl Devices {
+    /// Counts a request against the limit of its source, before any credential is checked, and checks its Host and Origin.
+    pub(crate) async fn check_source(&self, head: &Parts, peer: &Peer) -> Result<(), Box<Response>> {
+        if self.sessions.has(&sessions::numbers(&head.headers)) || self.dm.has(&head.uri) {
+            self.guard.wait_source(peer.address).await;
+        } else {
+            self.guard.count_source(peer.address).map_err(|rejection| retry_later(&rejection))?;
+        }
+        let page = self.guard.check_page(self.plain_address, peer, &head.headers);
+        page.map_err(|refusal| plain(StatusCode::FORBIDDEN, &refusal.info).into())
+    }
+
+    /// Counts the first request of a session against the limits of its device.
+    pub(crate) fn count_device(&self, scl: &Scl, device: &Path) -> Result<(), Box<Response>> {
+        self.guard
+            .count_entity(scl, &Entity(scl.address(device)))
+            .map_err(|rejection| retry_later(&rejection))
+    }
+
+    /// Waits until a device may send a further request of its session, and counts it.
+    pub(crate) async fn wait_for_turn(&self, scl: &Scl, device: &Path) {
+        self.guard.wait_entity(scl, &Entity(scl.address(device))).await;
+    }
+}
+
+fn retry_later(rejection: &ResponsePrimitive) -> Box<Response> {
+    let mut response = plain(StatusCode::SERVICE_UNAVAILABLE, &rejection.info);
+    let seconds = rejection.retry_after_ms.unwrap_or_default().div_ceil(1_000).max(1);
+    response.headers_mut().insert(header::RETRY_AFTER, seconds.into());
+    response.into()
+}

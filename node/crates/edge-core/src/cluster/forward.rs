@@ -1,0 +1,308 @@
+//! Passes requests from the binding to the shard's leader, and the answers back.
+
+use super::{
+    Contacts, Listings, LiveStreams, Polls, Registrations, UnreachedSubscribers, channel_requests, live,
+    readings,
+    registration::{check_link, check_registration, is_registration},
+    route, text_content,
+};
+use crate::{guard::Guard, metrics::Metrics};
+use banyan_client::{Client, RequestError};
+use banyan_http::{
+    Handler, Hop,
+    handler::{Exchange, LiveSelection, LiveStream, SelectedLines, Selection},
+};
+use banyan_model::{
+    Body, Method, Path, Refusal, RequestPrimitive, ResourceType, ResponsePrimitive, StatusCode, Uri, channel,
+    primitive::{Listing, ReferencePoint},
+    value::Struct,
+};
+use banyan_net::Peer;
+use std::{sync::Arc, time::Duration};
+use tokio::time;
+use tracing::{debug, error};
+
+/// Passes requests to the cluster. The client handles retries, changes of leader and the limit of requests in flight.
+#[derive(Clone)]
+pub struct Forwarder {
+    /// The client of the nodes.
+    pub client: Client,
+    /// Time limit for a request as a whole.
+    pub timeout: Duration,
+    /// The edge's limits and credentials.
+    pub guard: Arc<Guard>,
+    /// Serves long polls.
+    pub polls: Polls,
+    /// Serves listings with several pages.
+    pub listings: Listings,
+    /// Serves live streams.
+    pub live: LiveStreams,
+    /// The edge's metrics.
+    pub metrics: Arc<Metrics>,
+    /// `None` if there are no listeners for mId.
+    pub registrations: Option<Arc<Registrations>>,
+    /// True if an SCL may register only a `link` of its own.
+    pub own_links: bool,
+    /// Refuses contacts that can never be called.
+    pub contacts: Contacts,
+    /// Hears of each subscriber that sends a request.
+    pub unreached: Arc<UnreachedSubscribers>,
+    /// The setting `text_content`.
+    pub text_content: bool,
+}
+
+impl Handler for Forwarder {
+    async fn handle(&self, request: RequestPrimitive) -> ResponsePrimitive {
+        let method = request.method;
+        let name = match &request.body {
+            Body::Representation(representation) if method == Method::Create => {
+                representation.resource_type.id_attribute()
+            }
+            _ => None,
+        };
+        let container = container_posted_to(&request);
+        let answer = self.client.submit(request, time::Instant::now() + self.timeout).await;
+        let answer = answer.map(|answer| match (name, container) {
+            (_, Some(container)) => with_place_of_values(&container, answer),
+            (Some(attribute), None) => with_name_of(attribute.field.name, answer),
+            (None, None) => answer,
+        });
+        answer.unwrap_or_else(|failure| {
+            self.metrics.count_unanswered(&failure);
+            match &failure {
+                RequestError::Refused(_) | RequestError::Answer(_) => {
+                    error!(?method, %failure, "a node did not understand a request, or its answer was not understood");
+                }
+                _ => debug!(?method, %failure, "no answer from the cluster"),
+            }
+            failure.response()
+        })
+    }
+
+    async fn route(&self, uri: String) -> Result<Hop, Refusal> {
+        self.route_with_alternatives(uri).await.map(|(hop, _)| hop)
+    }
+
+    async fn route_with_alternatives(&self, uri: String) -> Result<(Hop, Vec<String>), Refusal> {
+        let hop = route::hop(&self.client, &uri, self.timeout).await?;
+        hop.ok_or_else(|| unknown_address(&uri))
+    }
+
+    async fn is_claimed(&self, uri: String) -> bool {
+        route::is_claimed(&self.client, &uri, self.timeout).await
+    }
+
+    async fn through(
+        &self,
+        channel: Path,
+        message: Struct,
+        correlation_id: String,
+    ) -> Result<Struct, Refusal> {
+        channel_requests::through(&self.client, &channel, &message, &correlation_id, self.timeout).await
+    }
+
+    fn correlation_id(&self) -> String {
+        channel_requests::correlation_id()
+    }
+
+    async fn readings(
+        &self,
+        request: RequestPrimitive,
+        selection: Selection,
+    ) -> Result<SelectedLines, ResponsePrimitive> {
+        self.unreached.report_request(&request.requesting_entity.0);
+        readings::read(self, request, selection).await
+    }
+
+    async fn watch(
+        &self,
+        request: RequestPrimitive,
+        selection: LiveSelection,
+    ) -> Result<LiveStream, ResponsePrimitive> {
+        self.unreached.report_request(&request.requesting_entity.0);
+        live::watch(self, request, selection).await
+    }
+
+    async fn exchange(&self, request: RequestPrimitive, peer: &Peer) -> Exchange {
+        self.unreached.report_request(&request.requesting_entity.0);
+        let mut exchange = self.check_and_answer(request, peer).await;
+        if self.text_content {
+            text_content::show(&mut exchange.response.body);
+        }
+        exchange
+    }
+}
+
+impl Forwarder {
+    async fn check_and_answer(&self, request: RequestPrimitive, peer: &Peer) -> Exchange {
+        if let Err(refusal) = self.check_contacts(&request) {
+            return ResponsePrimitive::from(refusal).into();
+        }
+        let is_mid = request.reference_point == ReferencePoint::Mid;
+        if let Some(registrations) = self.registrations.as_ref().filter(|_| is_mid) {
+            // Boxed, like the polls below, so that other requests do not carry the size of this future.
+            return Box::pin(self.answer_over_mid(registrations, request, peer)).await;
+        }
+        match self.check_own_link(&request, peer) {
+            Ok(()) => self.answer(request).await,
+            Err(refusal) => ResponsePrimitive::from(refusal).into(),
+        }
+    }
+
+    /// Answers an SCL's request. Registrations are checked first, and audited if they are refused.
+    async fn answer_over_mid(
+        &self,
+        registrations: &Registrations,
+        request: RequestPrimitive,
+        peer: &Peer,
+    ) -> Exchange {
+        let Registrations { policy, links, audit } = registrations;
+        let changes = request.method != Method::Retrieve;
+        let of_scl = match request.target.segments() {
+            [collection, id] if collection == "scls" && changes => Some(id.clone()),
+            _ => None,
+        };
+        if let Some(scl) = of_scl {
+            let answer = self.answer(request).await;
+            links.forget(&scl);
+            return answer;
+        }
+        if !is_registration(&request) {
+            return self.answer(request).await;
+        }
+        let scl_id = match &request.body {
+            Body::Representation(scl) => scl.text("sclId").unwrap_or_default().to_owned(),
+            _ => String::new(),
+        };
+        let permission = check_registration(&self.contacts.scl, *policy, &request)
+            .and_then(|()| self.check_own_link(&request, peer));
+        let answer = match permission {
+            Ok(()) => self.answer(request).await,
+            Err(refusal) => ResponsePrimitive::from(refusal).into(),
+        };
+        links.forget(&scl_id);
+        let ResponsePrimitive { status, info, .. } = &answer.response;
+        if !matches!(status, StatusCode::Created | StatusCode::Accepted) {
+            audit.record_refusal("registration", peer, &format!("{scl_id}: {status:?} {info}"));
+        }
+        answer
+    }
+
+    /// Refuses a contact that can never be called: the subscriber would wait for notifies in vain.
+    fn check_contacts(&self, request: &RequestPrimitive) -> Result<(), Refusal> {
+        let subscription_contact = match &request.body {
+            Body::Representation(body)
+                if request.method == Method::Create && body.resource_type == ResourceType::Subscription =>
+            {
+                body.text("contact")
+            }
+            _ => None,
+        };
+        let answer_contact =
+            request.correlation.as_ref().and_then(|correlation| correlation.contact.as_deref());
+        for (name, contact) in [("contact", subscription_contact), ("contactURI", answer_contact)] {
+            if let Some(why) = contact.and_then(|contact| self.contacts.refuse(contact)) {
+                return Err(Refusal::attribute(name, why));
+            }
+        }
+        Ok(())
+    }
+
+    /// Refuses the registration of an SCL whose `link` may belong to another one.
+    fn check_own_link(&self, request: &RequestPrimitive, peer: &Peer) -> Result<(), Refusal> {
+        if self.own_links && is_registration(request) { check_link(request, peer) } else { Ok(()) }
+    }
+
+    async fn answer(&self, request: RequestPrimitive) -> Exchange {
+        let is_read = request.method == Method::Retrieve;
+        match channel::polled_at(&request.target).filter(|_| is_read) {
+            Some(channel) => Box::pin(self.polls.poll(&self.client, channel, request)).await,
+            // An answer that is stored for later must be complete.
+            None if is_read && request.correlation.is_none() => self.retrieve(request).await,
+            None => self.handle(request).await.into(),
+        }
+    }
+
+    /// Answers a RETRIEVE, which may have more than one page of members.
+    async fn retrieve(&self, mut request: RequestPrimitive) -> Exchange {
+        request.listing = Listing::First;
+        let response = self.handle(request.clone()).await;
+        let Some(next) = response.next.clone() else { return response.into() };
+        match self.guard.take_listing(&request.requesting_entity) {
+            Ok(permit) => {
+                let rest = Some(self.listings.rest(&self.client, request, next, permit));
+                Exchange { response, handed: None, rest }
+            }
+            Err(full) => (*full).into(),
+        }
+    }
+}
+
+/// Returns the refusal of a request whose address leads to nobody here.
+fn unknown_address(uri: &str) -> Refusal {
+    let why = match Uri::parse(uri) {
+        Some(Uri { authority, .. }) => format!(
+            "no registered SCL has this address: {authority}; if it leads to this SCL, its setting `authorities` lacks it"
+        ),
+        None => format!("no registered SCL has this address: {uri}"),
+    };
+    Refusal::new(StatusCode::NotFound, why)
+}
+
+/// Returns the container to which a value or a container is posted, which is a mistake of the first hour.
+fn container_posted_to(request: &RequestPrimitive) -> Option<Path> {
+    let is_post = matches!(request.method, Method::Create | Method::Execute);
+    let [.., collection, _] = request.target.segments() else { return None };
+    (is_post && collection == "containers").then(|| request.target.clone())
+}
+
+/// Returns an answer that says where values go, if a container refused one.
+fn with_place_of_values(container: &Path, answer: ResponsePrimitive) -> ResponsePrimitive {
+    match answer.status {
+        StatusCode::MethodNotAllowed => {
+            let info = format!("{}; values go to ...{container}/contentInstances", answer.info);
+            ResponsePrimitive { info, ..answer }
+        }
+        _ => answer,
+    }
+}
+
+/// Returns an answer that calls the name of a new resource as its representation does. The tree calls every name `id`.
+fn with_name_of(attribute: &str, answer: ResponsePrimitive) -> ResponsePrimitive {
+    match answer.info.strip_prefix("id: ") {
+        Some(why) if answer.status == StatusCode::Conflict => {
+            ResponsePrimitive { info: format!("{attribute}: {why}"), ..answer }
+        }
+        _ => answer,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use banyan_model::Entity;
+
+    #[test]
+    fn a_value_for_a_container_is_refused_with_the_place_of_values() {
+        for (target, place) in [
+            ("/applications/meter/containers/power", true),
+            ("/applications/meter/containers", false),
+            ("/applications/meter", false),
+        ] {
+            let target = Path::parse(target).expect("a path");
+            let request = RequestPrimitive::new(Method::Create, target, Entity("/m2m/a".to_owned()));
+            assert_eq!(container_posted_to(&request).is_some(), place, "{}", request.target);
+        }
+        let container = Path::parse("/containers/power").expect("a path");
+        let refusal = ResponsePrimitive::from(Refusal::new(StatusCode::MethodNotAllowed, "no"));
+        let answer = with_place_of_values(&container, refusal);
+        assert_eq!(answer.info, "no; values go to .../containers/power/contentInstances");
+    }
+
+    #[test]
+    fn an_unknown_address_is_named_with_the_setting_that_may_lack_it() {
+        let refusal = unknown_address("http://192.0.2.1:8080/m2m/applications");
+        assert!(refusal.info.contains("address: 192.0.2.1:8080;"), "{}", refusal.info);
+        assert!(refusal.info.contains("`authorities`"), "{}", refusal.info);
+    }
+}

@@ -1,0 +1,100 @@
+//! The checks that every listener applies to its clients (docs/decisions/0083).
+//!
+//! An edge has one [`Guard`], so a client gets each limit once, whichever protocols it uses. In reading order: `rates`
+//! limits requests per second, `identity` has the current credentials, `reload` follows their file, `removed_devices`
+//! withholds those of removed devices, `token_watches` notices when a token of the cluster ends, `pools` shares out streams,
+//! polls, listings and watches, and `pages` checks Host and Origin. `removals` looks up whether a device was removed, and
+//! `revocable_cache` caches such responses.
+
+mod identity;
+mod pages;
+mod pools;
+mod rates;
+mod reload;
+mod removals;
+mod removed_devices;
+mod revocable_cache;
+mod token_watches;
+
+pub use banyan_http::identity::CredentialWatch;
+pub(crate) use pages::host_header;
+pub use removals::{ANSWER_WITHIN, REMOVED, Removals};
+pub use revocable_cache::RevocableCache;
+
+use crate::{
+    cluster::{Revocable, Tokens},
+    config::{ConfigError, SharedConfig, millis},
+    metrics::Metrics,
+};
+use banyan_client::Client;
+use banyan_net::{PerSecond, RequestRates};
+use identity::CurrentCredentials;
+use parking_lot::Mutex;
+use pools::Pools;
+use std::{
+    collections::HashSet,
+    sync::{Arc, OnceLock},
+};
+use token_watches::TokenWatches;
+use tokio::sync::watch;
+
+/// The protocols' checks on new contents of the `--credentials` file.
+pub(crate) type ReloadCheck = Box<dyn Fn(&SharedConfig) -> Result<(), ConfigError> + Send + Sync>;
+
+/// The limits and credentials of an edge.
+pub struct Guard {
+    /// The settings with which the edge started.
+    config: Arc<SharedConfig>,
+    /// The same settings with the current contents of the `--credentials` file.
+    reloaded: watch::Sender<Arc<SharedConfig>>,
+    reload_check: ReloadCheck,
+    /// Set once the cluster is known, except in open mode.
+    identity: OnceLock<Arc<CurrentCredentials>>,
+    /// The sclIds whose listed credentials are withheld. The lock is held while the list is rebuilt.
+    removed_devices: Mutex<HashSet<String>>,
+    /// `None` if the edge does not accept the cluster's tokens.
+    tokens: Option<Arc<TokenWatches>>,
+    rates: RequestRates,
+    pools: Pools,
+    /// Names of this edge that the cluster's `authorities` may lack.
+    authorities: Vec<String>,
+    client: Client,
+    metrics: Arc<Metrics>,
+}
+
+impl Guard {
+    /// Creates the guard. `authorities` are further names of this edge.
+    pub fn new(
+        config: Arc<SharedConfig>,
+        reload_check: ReloadCheck,
+        authorities: Vec<String>,
+        client: Client,
+        metrics: Arc<Metrics>,
+    ) -> Guard {
+        let tokens = (config.tokens && !config.open)
+            .then(|| TokenWatches::new(Tokens::new(client.clone(), millis(config.request_timeout_ms))));
+        let rates = RequestRates::new(PerSecond {
+            source: config.limits.source_requests_per_second,
+            identity: config.limits.identity_requests_per_second,
+            tenant: config.limits.tenant_requests_per_second,
+        });
+        Guard {
+            reloaded: watch::Sender::new(Arc::clone(&config)),
+            reload_check,
+            identity: OnceLock::new(),
+            removed_devices: Mutex::default(),
+            tokens,
+            rates,
+            pools: Pools::new(&config),
+            authorities,
+            config,
+            client,
+            metrics,
+        }
+    }
+
+    /// Returns the part that has to hear of revocations.
+    pub fn revocable(&self) -> Option<Arc<dyn Revocable>> {
+        Some(Arc::clone(self.tokens.as_ref()?) as _)
+    }
+}

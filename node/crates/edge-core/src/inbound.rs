@@ -1,0 +1,277 @@
+//! The interface between an edge and its protocols.
+//!
+//! A protocol binds its ports before anything else runs, accepts connections at once, and responds to their requests once the
+//! cluster is known. docs/adding-a-way-in.md adds one step by step.
+
+use crate::{
+    cluster::{Forwarder, Registrations, Revocable},
+    config::{ConfigError, SharedConfig, millis},
+    guard::Guard,
+    metrics::{CountingService, Metrics},
+    outbound::{Outbound, Sender},
+    web::HttpApi,
+};
+use banyan_console::Recorder;
+use banyan_http::{
+    self as binding, Binding, Client, Relay, Server, ServerConfig, Service, identity::Identity,
+};
+use banyan_model::{Scl, primitive::ReferencePoint};
+use banyan_net::{Acceptor, Budget, Channel, RefusalCounters, tls};
+use std::{
+    io,
+    net::SocketAddr,
+    sync::{Arc, atomic::AtomicBool},
+};
+use tokio::{
+    net::{TcpListener, TcpSocket},
+    task::JoinSet,
+};
+use tokio_util::sync::CancellationToken;
+
+/// Limit of connections that wait to be accepted, unless the system's own limit (`net.core.somaxconn`) is lower. All
+/// devices of an edge that has stopped come to the others at once.
+const BACKLOG: u32 = 65_535;
+
+/// A way into the edge for one kind of peer.
+pub trait Inbound: Send + Sync {
+    /// Returns its ports that are bound, before [`Inbound::serve`] takes them.
+    fn ports(&self) -> Vec<&Port>;
+
+    /// Returns the addresses of its UDP sockets, each with the name of its setting.
+    fn datagram_addresses(&self) -> Vec<(&'static str, SocketAddr)> {
+        Vec::new()
+    }
+
+    /// Takes connections. Their requests wait for [`Inbound::open`], or are refused until then.
+    ///
+    /// # Errors
+    /// TLS cannot be set up.
+    fn serve(&mut self, edge: &EdgeContext, tasks: &mut JoinSet<()>) -> Result<(), StartError>;
+
+    /// Returns its sessions or logins that the cluster may revoke, once it serves.
+    fn revocable(&self) -> Option<Arc<dyn Revocable>> {
+        None
+    }
+
+    /// Returns the API that it adds to the listeners for applications. It is called before [`Inbound::open`].
+    fn http_api(&mut self, _cluster: &ClusterContext) -> Option<Arc<dyn HttpApi>> {
+        None
+    }
+
+    /// Lets requests in, now that the cluster is known. Returns the ways out that its peers make possible.
+    fn open(&mut self, edge: &EdgeContext, cluster: &ClusterContext) -> Vec<Box<dyn Outbound>>;
+}
+
+/// Failure to start an edge.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// The settings are invalid.
+    #[error("configuration")]
+    Config(#[from] ConfigError),
+    /// TLS with pre-shared keys cannot be set up.
+    #[error("mid.listen_psk or coap.listen_dtls")]
+    Psk(#[from] banyan_net::mid::PskError),
+    /// A port cannot be opened.
+    #[error("failed to listen on {address}")]
+    Listen {
+        /// The address.
+        address: SocketAddr,
+        /// The cause.
+        #[source]
+        source: io::Error,
+    },
+}
+
+/// A TCP port that is bound and takes no connection yet.
+pub struct Port {
+    /// Name of its address in the settings.
+    pub setting: &'static str,
+    /// The bound address.
+    pub address: SocketAddr,
+    listener: TcpListener,
+}
+
+impl Port {
+    /// Binds the port that a setting names, if it does.
+    pub fn bind(setting: &'static str, address: Option<SocketAddr>) -> Result<Option<Port>, StartError> {
+        let Some(address) = address else { return Ok(None) };
+        let bind = || {
+            let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+            socket.set_reuseaddr(true)?;
+            socket.bind(address)?;
+            let listener = socket.listen(BACKLOG)?;
+            Ok(Port { setting, address: listener.local_addr()?, listener })
+        };
+        bind().map(Some).map_err(|source| StartError::Listen { address, source })
+    }
+
+    /// Returns its socket, for protocols other than HTTP.
+    pub fn into_listener(self) -> TcpListener {
+        self.listener
+    }
+
+    /// Serves the port until the token is cancelled.
+    pub fn serve<S: Service>(
+        self,
+        server: Server,
+        service: Arc<S>,
+        stop: CancellationToken,
+        tasks: &mut JoinSet<()>,
+    ) {
+        tasks.spawn(server.serve(self.listener, service, stop.cancelled_owned()));
+    }
+}
+
+/// Parts of the edge that every way in uses.
+pub struct EdgeContext {
+    /// The settings with which the edge started.
+    pub config: Arc<SharedConfig>,
+    /// The limits and credentials.
+    pub guard: Arc<Guard>,
+    /// The client of the nodes.
+    pub client: banyan_client::Client,
+    /// The metrics of the whole edge.
+    pub metrics: Arc<Metrics>,
+    /// TLS with the certificate of `[tls]`.
+    pub tls: Option<Arc<dyn Channel>>,
+    /// The same for the listeners in `tls.client_certificate_optional`.
+    pub optional_tls: Option<Arc<dyn Channel>>,
+    /// TLS to contacts and web hooks.
+    pub contact_tls: Option<Arc<tls::ClientConfig>>,
+    /// The rules for registrations of SCLs.
+    pub registrations: Arc<Registrations>,
+    /// The console's record of requests, if there is a console.
+    pub recorder: Option<Arc<Recorder>>,
+    /// Reference point of applications: dIa at a gateway, else mIa.
+    pub point: ReferencePoint,
+    /// True once requests are let in.
+    pub is_open: Arc<AtomicBool>,
+    /// Cancelled when the edge stops.
+    pub stop: CancellationToken,
+}
+
+impl EdgeContext {
+    /// Returns the TLS channel for the listener with this setting, such as `mqtt.listen_tls`.
+    pub fn tls_of(&self, setting: &str) -> Option<Arc<dyn Channel>> {
+        let is_optional = self.config.tls.as_ref().is_some_and(|tls| tls.is_optional_at(setting));
+        if is_optional { self.optional_tls.clone() } else { self.tls.clone() }
+    }
+
+    /// Returns the limits of the settings for the connections of a port that is not served by HTTP.
+    pub fn acceptor(&self) -> Acceptor {
+        let limits = &self.config.limits;
+        Acceptor {
+            connections_max: limits.connections_max,
+            source_connections_max: limits.source_connections_max,
+            source_half_open_max: limits.source_half_open_max,
+            handshakes_per_second: limits.handshakes_per_second,
+            drain_timeout: millis(self.config.drain_timeout_ms),
+            refused: Arc::clone(&self.metrics.refused),
+        }
+    }
+
+    /// Serves a port with the limits of the settings, and counts its connections.
+    pub fn serve<S: Service>(
+        &self,
+        port: Port,
+        channel: Arc<dyn Channel>,
+        service: Arc<S>,
+        tasks: &mut JoinSet<()>,
+    ) {
+        let limits = &self.config.limits;
+        let drain_timeout = millis(self.config.drain_timeout_ms);
+        let server = Server {
+            config: ServerConfig {
+                connections_max: limits.connections_max,
+                header_bytes_max: limits.header_bytes_max,
+                idle_timeout: millis(limits.idle_timeout_ms),
+                header_timeout: millis(limits.header_timeout_ms),
+                answer_rate_min: limits.answer_rate_min,
+                source_connections_max: limits.source_connections_max,
+                source_half_open_max: limits.source_half_open_max,
+                handshakes_per_second: limits.handshakes_per_second,
+                last_answers: drain_timeout / 5,
+                drain_timeout,
+                ..ServerConfig::default()
+            },
+            channel: self.metrics.with_connection_counters(port.setting, channel),
+            refused: Arc::clone(&self.metrics.refused),
+        };
+        port.serve(server, service, self.stop.clone(), tasks);
+    }
+
+    /// Counts the answers of services at a reference point, and records them for the console.
+    pub fn with_request_counters<S, const N: usize>(
+        &self,
+        point: &'static str,
+        services: [S; N],
+    ) -> [Arc<CountingService<S>>; N] {
+        self.metrics.with_request_counters(point, self.recorder.as_ref(), services)
+    }
+}
+
+/// A binding that accepts the result of its identity provider.
+pub type EdgeBinding = Binding<Forwarder, Arc<dyn Identity>>;
+
+/// Parts that exist once the cluster is known.
+pub struct ClusterContext {
+    /// Scheme and authority at which others reach this SCL.
+    pub public_uri: String,
+    /// Client for addresses that strangers choose.
+    pub contacts: Client,
+    /// Identifies applications by the credentials of the settings and of the cluster.
+    pub identity: Arc<dyn Identity>,
+    /// Further APIs at the listeners for applications.
+    pub apis: Vec<Arc<dyn HttpApi>>,
+    config: binding::Config,
+    forwarder: Forwarder,
+    relay: Relay,
+    refused: Arc<RefusalCounters>,
+    /// Its limit for bodies in memory holds for all bindings together.
+    first: EdgeBinding,
+}
+
+impl ClusterContext {
+    /// Creates the context, without further APIs.
+    pub fn new(
+        config: binding::Config,
+        identity: Arc<dyn Identity>,
+        public_uri: String,
+        sender: &Sender,
+        forwarder: Forwarder,
+    ) -> ClusterContext {
+        ClusterContext {
+            public_uri,
+            contacts: sender.client(),
+            relay: sender.relay(forwarder.timeout),
+            refused: Arc::clone(&forwarder.metrics.refused),
+            first: Binding::new(config.clone(), Arc::clone(&identity), forwarder.clone()),
+            identity,
+            apis: Vec::new(),
+            config,
+            forwarder,
+        }
+    }
+
+    /// Returns the names of the SCL.
+    pub fn scl(&self) -> &Scl {
+        &self.config.scl
+    }
+
+    /// Returns the way to the cluster for requests that did not come by HTTP.
+    pub fn forwarder(&self) -> &Forwarder {
+        &self.forwarder
+    }
+
+    /// Returns the limit for bodies in memory, which holds for all protocols together.
+    pub fn budget(&self) -> Budget {
+        self.first.budget().clone()
+    }
+
+    /// Returns a binding for requesters who are identified in this way.
+    pub fn binding(&self, identity: Arc<dyn Identity>) -> EdgeBinding {
+        let binding = Binding::new(self.config.clone(), identity, self.forwarder.clone());
+        let binding = binding.with_rates(self.forwarder.guard.rates());
+        binding.with_relay(self.relay.clone()).counting(Arc::clone(&self.refused)).sharing(&self.first)
+    }
+}

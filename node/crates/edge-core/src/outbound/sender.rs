@@ -1,0 +1,133 @@
+//! Does the jobs of nodes that every edge can do: sends notifies and requests by HTTP.
+
+use super::{Delivery, post};
+use crate::config::{SharedConfig, millis};
+use banyan_codec::Edition;
+use banyan_http::{Caller, Client, ClientConfig, Relay, Transport, UPLINK_TIMEOUT, Uplink};
+use banyan_model::Scl;
+use banyan_net::tls;
+use banyan_proto::{
+    convert,
+    v1::{DeliveryJob, DeliveryResult, delivery_job::What},
+};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+use tokio::sync::Semaphore;
+use tracing::debug;
+
+/// Limit for an answer to a request: it must fit into one message to the node, which accepts 4 MiB.
+const ANSWER_BYTES_MAX: usize = 3 << 20;
+
+/// Limit of requests that are passed on at once; each holds its body and a connection.
+const RELAYED_MAX: usize = 1_024;
+
+/// Sends notifies and requests to the outside.
+pub struct Sender {
+    pub(super) client: Client,
+    /// Client with a higher limit for answers, for requests.
+    pub(super) requests: Client,
+    pub(super) caller: Caller,
+    /// Client of the cluster, which knows the routes to registered SCLs.
+    pub(super) cluster: Option<banyan_client::Client>,
+    timeout_max: Duration,
+    pub(super) text_content: bool,
+    /// Scheme and authority that precede local addresses.
+    pub(super) public_uri: String,
+    pub(super) edition: Edition,
+    /// The `From` of a notify to a contact that is not a resource: this SCL.
+    pub(super) from: String,
+}
+
+impl Sender {
+    /// Creates a sender. `admin` is this edge's own admin port, which contacts must not reach. `transport` reaches the
+    /// contacts whose scheme is not HTTP.
+    pub fn new(
+        config: &SharedConfig,
+        admin: Option<SocketAddr>,
+        contact_tls: Option<Arc<tls::ClientConfig>>,
+        uplink: Option<Arc<dyn Uplink>>,
+        transport: Option<Arc<dyn Transport>>,
+        public_uri: &str,
+        scl: &Scl,
+    ) -> Sender {
+        let usual = ClientConfig::default();
+        let connect_timeout = uplink.as_ref().map_or(usual.connect_timeout, |_| UPLINK_TIMEOUT);
+        let client = |answer_bytes_max| {
+            let client = Client::new(ClientConfig {
+                connect_timeout,
+                tls: contact_tls.clone(),
+                uplink: uplink.clone(),
+                reach: config.egress.reach.into(),
+                never: admin.into_iter().collect(),
+                answer_bytes_max,
+                ..ClientConfig::default()
+            });
+            match &transport {
+                Some(transport) => client.with_transport(Arc::clone(transport)),
+                None => client,
+            }
+        };
+        Sender {
+            // Only the status of a receiver's answer matters; its body is not kept.
+            client: client(64 << 10),
+            requests: client(ANSWER_BYTES_MAX),
+            caller: Caller { scl_id: scl.id.clone(), public_uri: public_uri.to_owned() },
+            cluster: None,
+            timeout_max: millis(config.egress.timeout_max_ms),
+            text_content: config.text_content,
+            edition: config.edition.into(),
+            public_uri: public_uri.to_owned(),
+            from: format!("{public_uri}{}", scl.base),
+        }
+    }
+
+    /// Routes requests for registered SCLs to their points of contact.
+    pub fn with_cluster(self, cluster: banyan_client::Client) -> Sender {
+        Sender { cluster: Some(cluster), ..self }
+    }
+
+    /// Returns the client for addresses that subscribers and devices choose.
+    pub fn client(&self) -> Client {
+        self.client.clone()
+    }
+
+    /// Returns the relay for requests that come from outside.
+    pub(crate) fn relay(&self, timeout: Duration) -> Relay {
+        let room = Arc::new(Semaphore::new(RELAYED_MAX));
+        Relay { client: self.requests.clone(), caller: self.caller.clone(), timeout, room }
+    }
+
+    /// Returns the time limit for a job.
+    pub(super) fn limit(&self, job: &DeliveryJob) -> Duration {
+        millis(job.timeout_ms.into()).min(self.timeout_max)
+    }
+
+    /// Sends the notify or the request of a job.
+    pub(super) async fn deliver(&self, job: DeliveryJob) -> Delivery {
+        let number = job.job;
+        let limit = self.limit(&job);
+        if let Some(What::Request(bytes)) = job.what {
+            return match self.exchange(&job.contact, job.media, bytes, limit).await {
+                Ok((response, label)) => {
+                    let response = Some(convert::response_to_bytes(&response));
+                    let result = DeliveryResult { job: number, response, ..DeliveryResult::default() };
+                    Delivery { result, label }
+                }
+                Err(failure) => {
+                    debug!(job = number, %failure, "a request cannot be sent");
+                    Delivery::failed(number, failure.to_string(), "undeliverable")
+                }
+            };
+        }
+        let trace = job.traceparent.parse().ok();
+        match self.request(job) {
+            Ok(request) => post(&self.client, number, request, &[], trace, limit).await,
+            Err(failure) => {
+                debug!(job = number, %failure, "a notification cannot be sent");
+                Delivery::failed(number, failure.to_string(), "undeliverable")
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

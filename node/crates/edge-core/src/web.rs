@@ -1,0 +1,154 @@
+//! The resource tree over HTTP, for all listeners that offer it.
+
+mod cors;
+mod welcome;
+
+use crate::{
+    guard::host_header,
+    inbound::{ClusterContext, EdgeBinding, EdgeContext},
+};
+use banyan_http::{Binding, RequestBody, Response, Service, identity::Identity, refusal};
+use banyan_model::{ResponsePrimitive, Scl, StatusCode};
+use banyan_net::Peer;
+use cors::Cors;
+use futures_util::future::BoxFuture;
+use http::{Request, uri::Authority};
+use hyper::body::Incoming;
+use std::{
+    net::SocketAddr,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+use tokio::{sync::SetOnce, time::timeout};
+use tracing::error;
+
+/// Time that a request waits for the cluster to be found.
+const FOUND_WITHIN: Duration = Duration::from_secs(1);
+
+/// A further API for the resource tree, at the listeners of ETSI M2M.
+pub trait HttpApi: Send + Sync {
+    /// Returns true if the request is for this API.
+    fn handles(&self, request: &Request<RequestBody>) -> bool;
+
+    /// Responds to such a request, within the limits of `binding`.
+    fn respond<'a>(
+        &'a self,
+        binding: &'a EdgeBinding,
+        request: Request<RequestBody>,
+        peer: &'a Peer,
+    ) -> BoxFuture<'a, Response>;
+
+    /// Adds the API's own status code to the rejection of a foreign web page.
+    fn mark_forbidden(&self, response: &mut Response);
+}
+
+/// Passes requests to a binding, once the cluster is known.
+#[derive(Default)]
+pub struct WebService {
+    binding: SetOnce<EdgeBinding>,
+    /// Web pages whose scripts may send requests.
+    cors: Cors,
+    /// The listener without TLS, if browsers may reach the service there.
+    listener: Option<SocketAddr>,
+    apis: OnceLock<Vec<Arc<dyn HttpApi>>>,
+}
+
+impl WebService {
+    /// Creates a service that answers scripts of web pages, too.
+    pub fn for_pages(origins: Vec<String>, listener: Option<SocketAddr>) -> WebService {
+        WebService { cors: Cors(origins), listener, ..WebService::default() }
+    }
+
+    /// Lets the requests of applications in, including those for the further APIs.
+    pub fn open_for_applications(
+        &self,
+        edge: &EdgeContext,
+        cluster: &ClusterContext,
+        identity: Arc<dyn Identity>,
+    ) {
+        self.apis.get_or_init(|| cluster.apis.clone());
+        self.open(cluster.binding(identity).over(edge.point));
+    }
+
+    /// Lets requests in.
+    pub fn open(&self, binding: EdgeBinding) {
+        if self.binding.set(binding).is_err() {
+            error!("the door was open already");
+        }
+    }
+
+    /// Returns the names of the SCL, once the cluster is known.
+    pub fn scl(&self) -> Option<&Scl> {
+        self.binding.get().map(Binding::scl)
+    }
+}
+
+impl Service for WebService {
+    fn call(&self, request: Request<Incoming>, peer: &Peer) -> impl Future<Output = Response> + Send {
+        self.respond(request.map(RequestBody::Left), peer)
+    }
+}
+
+impl WebService {
+    /// Answers a request, also one that was translated from another protocol.
+    pub async fn respond(&self, request: Request<RequestBody>, peer: &Peer) -> Response {
+        if let Some(permission) = self.cors.permission(request.method(), request.headers()) {
+            return permission;
+        }
+        let page = self.cors.allowed(request.headers());
+        // An edge that has just started finds the cluster in a moment.
+        let mut response = match timeout(FOUND_WITHIN, self.binding.wait()).await {
+            Ok(binding) => match (self.answer_early(binding, &request, peer), self.api_for(&request)) {
+                (Some(answer), _) => answer,
+                (None, Some(api)) => api.respond(binding, request, peer).await,
+                (None, None) => binding.respond(request, peer).await,
+            },
+            Err(_) => cluster_unknown(&request),
+        };
+        if let Some(origin) = page {
+            Cors::expose(origin, &mut response);
+        }
+        response
+    }
+
+    /// Returns the response to a request that does not reach the tree: one from a foreign web page, or one for the welcome
+    /// page.
+    fn answer_early(
+        &self,
+        binding: &EdgeBinding,
+        request: &Request<RequestBody>,
+        peer: &Peer,
+    ) -> Option<Response> {
+        let guard = &binding.handler().guard;
+        let authority =
+            request.uri().authority().map(Authority::as_str).or_else(|| host_header(request.headers()));
+        // In ETSI M2M a foreign host addresses another SCL, unless `targetID` leads back to this one.
+        let is_for_other_scl = || {
+            let has_target_id = request.uri().query().is_some_and(|query| query.contains("targetID="));
+            !binding.scl().authorities.is_empty() && !has_target_id && self.api_for(request).is_none()
+        };
+        let mut rejection =
+            guard.check_host(self.listener, peer, authority).err().filter(|_| !is_for_other_scl());
+        // CORS already keeps a page from seeing the response to a read.
+        if rejection.is_none() && !request.method().is_safe() {
+            rejection = guard.check_origin(authority, request.headers()).err();
+        }
+        let Some(rejection) = rejection else { return welcome::answer(request, binding.scl()) };
+        let mut response = refusal(request, rejection);
+        if let Some(api) = self.api_for(request) {
+            api.mark_forbidden(&mut response);
+        }
+        Some(response)
+    }
+
+    fn api_for(&self, request: &Request<RequestBody>) -> Option<&dyn HttpApi> {
+        self.apis.get()?.iter().map(Arc::as_ref).find(|api| api.handles(request))
+    }
+}
+
+/// Returns the answer to a request that comes before the cluster is known.
+pub fn cluster_unknown<B>(request: &Request<B>) -> Response {
+    let info = "the cluster is not found yet".to_owned();
+    let unavailable = ResponsePrimitive::status(StatusCode::ServiceUnavailable);
+    refusal(request, ResponsePrimitive { info, retry_after_ms: Some(1_000), ..unavailable })
+}

@@ -1,0 +1,7 @@
+#![no_main]
+
+#[allow(dead_code, reason = "the check of the other target")]
+#[path = "../../../coap/tests/it/protocol/readers.rs"]
+mod readers;
+
+libfuzzer_sys::fuzz_target!(|octets: &[u8]| readers::message(octets));

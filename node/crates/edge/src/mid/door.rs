@@ -1,0 +1,171 @@
+//! Services in front of the binding on mId.
+
+use super::{NetworkRegistry, Sessions, creation};
+use banyan_client::Client;
+use banyan_codec::{Format, encode_message, error_info};
+use banyan_edge_core::{
+    cluster::Registrations,
+    guard::Guard,
+    metrics::{CountingService, Metrics},
+    web::WebService,
+};
+use banyan_http::{Response, Service, http_status};
+use banyan_model::{Entity, Method, Path, Refusal, ResponsePrimitive, StatusCode, Uri, value::Struct};
+use banyan_net::Peer;
+use http::{HeaderMap, HeaderValue, Request, header};
+use hyper::body::Incoming;
+use std::{collections::HashMap, net::IpAddr, sync::Arc, time::Duration};
+
+const BOOTSTRAP: &str = "/m2m/bootstrap";
+const CONNECTION: &str = "/m2m/connection";
+
+/// Service of the bootstrap listener: one resource with one method.
+pub(super) struct BootstrapDoor {
+    pub(super) guard: Arc<Guard>,
+    pub(super) client: Client,
+    pub(super) metrics: Arc<Metrics>,
+}
+
+impl Service for BootstrapDoor {
+    async fn call(&self, request: Request<Incoming>, peer: &Peer) -> Response {
+        let head = Head::of(&request);
+        if let Err(rejection) = count(&self.guard, &self.client, peer) {
+            return head.over_rate(rejection);
+        }
+        let answer = match (request.uri().path(), &peer.session) {
+            (BOOTSTRAP, Some(session)) if head.is_post => {
+                creation::bootstrap(&self.client, session, peer).await
+            }
+            (BOOTSTRAP, _) if !head.is_post => Err(only_post()),
+            _ => Err(Box::new(Refusal::not_found().into())),
+        };
+        self.metrics.bootstraps.count(answer.is_ok());
+        head.write(answer)
+    }
+}
+
+/// Service of a listener for mId: sets up the service connection, then passes requests to the binding.
+pub(super) struct MidDoor {
+    pub(super) guard: Arc<Guard>,
+    pub(super) binding: Arc<CountingService<WebService>>,
+    pub(super) client: Client,
+    pub(super) sessions: Arc<Sessions>,
+    pub(super) registrations: Arc<Registrations>,
+    pub(super) metrics: Arc<Metrics>,
+    /// securitymIdFlags.
+    pub(super) flags: u16,
+    pub(super) timeout: Duration,
+    /// sclIds by address, for the listener without sessions.
+    pub(super) sources: Arc<HashMap<IpAddr, String>>,
+}
+
+impl Service for MidDoor {
+    async fn call(&self, request: Request<Incoming>, peer: &Peer) -> Response {
+        let head = Head::of(&request);
+        let is_connection = request.uri().path() == CONNECTION;
+        let refuse = |status, why: &str| head.write(Err(Box::new(Refusal::new(status, why).into())));
+        let scl = match &peer.session {
+            Some(session) if is_connection => {
+                if let Err(rejection) = count(&self.guard, &self.client, peer) {
+                    return head.over_rate(rejection);
+                }
+                let client = &self.client;
+                let sessions = &*self.sessions;
+                let answer = if head.is_post {
+                    creation::connection(client, sessions, session, peer, self.flags).await
+                } else {
+                    Err(only_post())
+                };
+                self.metrics.connections.count(answer.is_ok());
+                return head.write(answer);
+            }
+            Some(session) if session.connection().is_none() => {
+                let why = "this channel has no service connection yet: POST /m2m/connection first";
+                return refuse(StatusCode::Forbidden, why);
+            }
+            Some(session) => session.scl().map(str::to_owned),
+            None if is_connection => return refuse(StatusCode::NotFound, "there is no secure channel here"),
+            None => NetworkRegistry::scl_of(&self.sources, peer),
+        };
+        // The registered `link` is needed only for an absolute address outside this SCL.
+        let from = request.headers().get(header::FROM).and_then(|from| from.to_str().ok());
+        if let (Some(scl), Some(own)) = (scl, self.binding.service.scl())
+            && from.is_some_and(|from| Uri::parse(from).is_some() && own.local_path(from).is_none())
+        {
+            self.registrations.links.load(&self.client, own, &scl, self.timeout).await;
+        }
+        self.binding.call(request, peer).await
+    }
+}
+
+/// Counts a request that creates a key, which does not pass through the binding. A node without an sclId is an identity of
+/// its own.
+fn count(guard: &Guard, client: &Client, peer: &Peer) -> Result<(), Box<ResponsePrimitive>> {
+    guard.count_source(peer.address)?;
+    let map = client.map().borrow().clone();
+    let (Some(map), Some(session)) = (map, &peer.session) else { return Ok(()) };
+    let entity = match session.scl() {
+        Some(id) => map.scl.address(&Path::scl_base().child("scls").child(id)),
+        None => format!("urn:banyan:node:{}", session.node),
+    };
+    guard.count_entity(&map.scl, &Entity(entity))
+}
+
+struct Head {
+    is_post: bool,
+    format: Format,
+}
+
+impl Head {
+    fn of(request: &Request<Incoming>) -> Head {
+        Head { is_post: request.method() == http::Method::POST, format: format(request.headers()) }
+    }
+
+    fn over_rate(&self, rejection: Box<ResponsePrimitive>) -> Response {
+        let mut response = self.write(Err(rejection));
+        *response.status_mut() = http::StatusCode::TOO_MANY_REQUESTS;
+        response
+    }
+
+    fn write(&self, answer: Result<Struct, Box<ResponsePrimitive>>) -> Response {
+        let (status, body, refusal) = match answer {
+            Ok(message) => match encode_message(self.format, &message) {
+                Some(body) => (StatusCode::Ok, body, None),
+                None => (
+                    StatusCode::InternalServerError,
+                    error_info(self.format, StatusCode::InternalServerError, ""),
+                    None,
+                ),
+            },
+            Err(refusal) => {
+                (refusal.status, error_info(self.format, refusal.status, &refusal.info), Some(refusal))
+            }
+        };
+        let mut response = Response::new(body.into());
+        *response.status_mut() = http_status(status);
+        let headers = response.headers_mut();
+        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(self.format.media_type()));
+        // The answer is for this channel only.
+        headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+        if let Some(millis) = refusal.as_ref().and_then(|refusal| refusal.retry_after_ms) {
+            headers.insert(header::RETRY_AFTER, HeaderValue::from(millis.div_ceil(1_000).max(1)));
+        }
+        if status == StatusCode::MethodNotAllowed {
+            headers.insert(header::ALLOW, HeaderValue::from_static("POST"));
+        }
+        response
+    }
+}
+
+/// Returns JSON if the client accepts it and does not mention XML.
+fn format(headers: &HeaderMap) -> Format {
+    let mut accepted = headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok());
+    let names = |text: &str, name: &str| text.to_ascii_lowercase().contains(name);
+    if accepted.any(|text| names(text, "json") && !names(text, "xml")) { Format::Json } else { Format::Xml }
+}
+
+fn only_post() -> Box<ResponsePrimitive> {
+    let mut refusal = Refusal::new(StatusCode::MethodNotAllowed, "method: only POST");
+    refusal.allow = vec![Method::Create];
+    Box::new(refusal.into())
+}

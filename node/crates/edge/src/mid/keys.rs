@@ -1,0 +1,216 @@
+//! Looks up the key of an identity for a handshake, in the cache or at the keys' group.
+//!
+//! A known key is cached for a minute at most, and the absence of a key for five seconds, so that neither reconnecting
+//! gateways nor guessed identities cause a question each time. Closed keys leave the cache at once (`closures`); while
+//! this edge gets no closures, cached keys are not used. Simultaneous handshakes with the same identity cause one
+//! question; the audit log has the address of the first.
+//!
+//! Invariants: both maps are bounded, and a flood of unknown identities does not displace known ones; secrets are wiped
+//! when they are dropped.
+
+use super::sessions::{Owner, Sessions};
+use banyan_client::{
+    Client, RequestError,
+    keys::{Closure, ResolvedKey},
+};
+use banyan_edge_core::cluster::{KEYS_TIMEOUT, now};
+use banyan_net::{
+    mid::KeyLookup,
+    session::{Key, KeyOwner},
+};
+use parking_lot::Mutex;
+use std::{
+    collections::{HashMap, hash_map},
+    net::SocketAddr,
+    sync::Arc,
+    time::Duration,
+};
+use tokio::{sync::watch, time::Instant};
+use tracing::{debug, warn};
+
+const KNOWN_FOR: Duration = Duration::from_secs(60);
+const UNKNOWN_FOR: Duration = Duration::from_secs(5);
+/// Limit of entries in each map.
+const ENTRIES_MAX: usize = 10_000;
+/// Minimum interval between two searches of a full map for expired entries.
+const SWEEP: Duration = Duration::from_secs(1);
+/// Number of attempts for a look-up that is interrupted by closures.
+const ATTEMPTS: u32 = 4;
+
+/// Source in the audit log for questions of the edge itself.
+const AGAIN: &str = "edge";
+
+/// Source of keys. `source` is the requester's address, for the audit log.
+pub(crate) trait KeySource: Send + Sync + 'static {
+    fn resolve(
+        &self,
+        identity: &[u8],
+        source: &str,
+    ) -> impl Future<Output = Result<Option<ResolvedKey>, RequestError>> + Send;
+}
+
+impl KeySource for Client {
+    async fn resolve(&self, identity: &[u8], source: &str) -> Result<Option<ResolvedKey>, RequestError> {
+        self.resolve_key(identity, source, Instant::now() + KEYS_TIMEOUT).await
+    }
+}
+
+/// Look-up of keys, with a cache.
+pub(crate) struct Keys<R = Client> {
+    source: R,
+    sessions: Arc<Sessions>,
+    cache: Mutex<Cache>,
+}
+
+#[derive(Default)]
+struct Cache {
+    keys: HashMap<Arc<[u8]>, (ResolvedKey, Instant)>,
+    unknown: HashMap<Arc<[u8]>, Instant>,
+    /// Identities that are being looked up; the asking handshake holds the sender.
+    lookups: HashMap<Arc<[u8]>, watch::Receiver<()>>,
+    swept_at: Option<Instant>,
+}
+
+enum Turn {
+    Kept(Option<ResolvedKey>),
+    Ask(watch::Sender<()>),
+    Wait(watch::Receiver<()>),
+}
+
+impl<R: KeySource> Keys<R> {
+    pub(crate) fn new(source: R, sessions: Arc<Sessions>) -> Keys<R> {
+        Keys { source, sessions, cache: Mutex::default() }
+    }
+
+    /// Evicts the keys that were revoked, and those of revoked nodes.
+    pub(crate) fn evict(&self, closures: &[Closure]) {
+        let is_revoked = |cached: &ResolvedKey| {
+            closures.iter().any(|closure| match closure {
+                Closure::Key(key) => *key == cached.key,
+                Closure::Node(node) => *node == cached.node,
+                Closure::Token(_) => false,
+            })
+        };
+        self.cache.lock().keys.retain(|_, (cached, _)| !is_revoked(cached));
+    }
+
+    /// Forgets all cached keys, when it is not known which were revoked.
+    pub(crate) fn forget(&self) {
+        self.cache.lock().keys.clear();
+    }
+
+    /// Returns true if an identity still has a key, without the cache.
+    pub(crate) async fn is_known(&self, identity: &[u8]) -> bool {
+        matches!(self.source.resolve(identity, AGAIN).await, Ok(Some(_)))
+    }
+
+    async fn find(&self, identity: &Arc<[u8]>, peer: SocketAddr) -> Option<ResolvedKey> {
+        loop {
+            let end = match self.turn(identity) {
+                Turn::Kept(key) => return key,
+                Turn::Wait(mut end) => {
+                    // The only event is the end of the look-up.
+                    let _ = end.changed().await;
+                    continue;
+                }
+                Turn::Ask(end) => LookUpGuard { keys: self, identity, _end: end },
+            };
+            let epoch = self.sessions.epoch();
+            let answer = self.source.resolve(identity, &peer.to_string()).await;
+            let key = answer.unwrap_or_else(|failure| {
+                warn!(%failure, "a key could not be looked up");
+                None
+            });
+            // Not cached if it may have been closed meanwhile; opening a session detects that.
+            if self.sessions.epoch() == epoch {
+                self.cache.lock().keep(identity, key.as_ref());
+            }
+            drop(end);
+            return key;
+        }
+    }
+
+    fn turn(&self, identity: &Arc<[u8]>) -> Turn {
+        let is_current = self.sessions.is_current();
+        let mut cache = self.cache.lock();
+        if is_current && let Some((key, until)) = cache.keys.get(identity) {
+            if *until > Instant::now() && key.expires > now() {
+                return Turn::Kept(Some(key.clone()));
+            }
+            cache.keys.remove(identity);
+        }
+        if cache.unknown.get(identity).is_some_and(|until| *until > Instant::now()) {
+            return Turn::Kept(None);
+        }
+        match cache.lookups.entry(Arc::clone(identity)) {
+            hash_map::Entry::Occupied(asking) => Turn::Wait(asking.get().clone()),
+            hash_map::Entry::Vacant(free) => {
+                let (end, ended) = watch::channel(());
+                free.insert(ended);
+                Turn::Ask(end)
+            }
+        }
+    }
+}
+
+/// A handshake that asks for an identity; dropped with the answer, or with the handshake.
+struct LookUpGuard<'a, R> {
+    keys: &'a Keys<R>,
+    identity: &'a Arc<[u8]>,
+    _end: watch::Sender<()>,
+}
+
+impl<R> Drop for LookUpGuard<'_, R> {
+    fn drop(&mut self) {
+        self.keys.cache.lock().lookups.remove(self.identity);
+    }
+}
+
+impl Cache {
+    fn keep(&mut self, identity: &Arc<[u8]>, key: Option<&ResolvedKey>) {
+        let now = Instant::now();
+        if self.keys.len().max(self.unknown.len()) >= ENTRIES_MAX
+            && self.swept_at.is_none_or(|swept_at| now - swept_at > SWEEP)
+        {
+            self.swept_at = Some(now);
+            self.keys.retain(|_, (_, until)| *until > now);
+            self.unknown.retain(|_, until| *until > now);
+        }
+        match key {
+            Some(key) if self.keys.len() < ENTRIES_MAX => {
+                self.keys.insert(Arc::clone(identity), (key.clone(), now + KNOWN_FOR));
+            }
+            None if self.unknown.len() < ENTRIES_MAX => {
+                self.unknown.insert(Arc::clone(identity), now + UNKNOWN_FOR);
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Key look-up for a listener.
+pub(crate) struct Lookup<R = Client>(pub(crate) Arc<Keys<R>>);
+
+impl<R: KeySource> KeyLookup for Lookup<R> {
+    async fn key(&self, identity: &[u8], peer: SocketAddr) -> Option<(Key, KeyOwner)> {
+        let Lookup(keys) = self;
+        let identity: Arc<[u8]> = identity.into();
+        for _ in 0..ATTEMPTS {
+            let epoch = keys.sessions.epoch();
+            let resolved_key = keys.find(&identity, peer).await?;
+            if resolved_key.expires <= now() {
+                return None;
+            }
+            let ResolvedKey { secret, key, node, scl, expires } = resolved_key;
+            let owner = Owner { node, scl, key, expires, identity: Some(Arc::clone(&identity)) };
+            if let Some(owner) = keys.sessions.open(owner, epoch) {
+                return Some((Key::from_slice(secret.as_slice())?, owner));
+            }
+            debug!("something was closed during a look-up");
+        }
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests;

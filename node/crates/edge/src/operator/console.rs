@@ -1,0 +1,47 @@
+//! The console's own way to the tree, which accepts the entity in `From` without proof.
+
+use banyan_console::SclAccess;
+use banyan_edge_core::{inbound::EdgeBinding, web::cluster_unknown};
+use banyan_http::{Binding, Response, Service};
+use banyan_net::Peer;
+use http::Request;
+use hyper::body::Incoming;
+use std::sync::OnceLock;
+use tracing::error;
+
+/// Opens when the cluster is found; used by the console only.
+#[derive(Default)]
+pub(crate) struct OperatorDoor(OnceLock<OperatorBinding>);
+
+pub(super) struct OperatorBinding {
+    pub(super) binding: EdgeBinding,
+    /// Scheme and authority at which others reach the SCL.
+    pub(super) uri: String,
+    /// True if the edge itself is in open mode.
+    pub(super) open: bool,
+}
+
+impl OperatorDoor {
+    pub(super) fn open(&self, operator: OperatorBinding) {
+        if self.0.set(operator).is_err() {
+            error!("the door was open already");
+        }
+    }
+}
+
+impl banyan_console::Door for OperatorDoor {
+    fn reached(&self) -> Option<SclAccess<'_>> {
+        self.0.get().map(|OperatorBinding { binding, uri, open }| SclAccess {
+            scl: Binding::scl(binding),
+            uri,
+            open: *open,
+        })
+    }
+
+    async fn call(&self, request: Request<Incoming>, peer: &Peer) -> Response {
+        match self.0.get() {
+            Some(operator) => operator.binding.call(request, peer).await,
+            None => cluster_unknown(&request),
+        }
+    }
+}

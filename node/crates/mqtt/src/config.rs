@@ -1,0 +1,144 @@
+//! `[mqtt]`: listeners for MQTT.
+
+use crate::protocol::{Limits, TopicRule, TopicRules};
+use banyan_edge_core::config::{ConfigError, SharedConfig, millis};
+use documented::DocumentedFields;
+use serde::{Deserialize, Serialize};
+use std::{net::SocketAddr, num::NonZeroU16};
+
+/// Smallest limit for packets: a topic of the longest kind must fit in.
+const PACKET_BYTES_MIN: usize = 1 << 10;
+
+/// Listeners for MQTT 3.1.1 and 5. Clients log in with the same credentials as over HTTP, and `[limits]` holds for them, too.
+#[derive(Clone, Debug, Deserialize, Serialize, DocumentedFields)]
+#[serde(deny_unknown_fields, default)]
+pub struct Mqtt {
+    /// Listener for MQTT over plain TCP, and WebSockets; usually port 1883. Default: none.
+    pub listen: Option<SocketAddr>,
+    /// Listener for MQTT over TLS, and WebSockets; usually port 8883. Needs `[tls]`. Default: none.
+    pub listen_tls: Option<SocketAddr>,
+    /// A balancer in front of both listeners sends the address of each client by the PROXY protocol, version 1 or 2. The
+    /// limits for connections of one source are then the balancer's task. Default false.
+    pub proxy_protocol: bool,
+    /// Expect the PROXY protocol header only on `listen_tls`, so that an Ingress or another HTTP proxy can use `listen`. Takes
+    /// precedence over `proxy_protocol`. Default false.
+    pub proxy_protocol_tls_only: bool,
+    /// Limit for a packet, in octets; a message above it is skipped and refused. Default 1 MiB.
+    pub packet_bytes_max: usize,
+    /// Limit of messages of one connection that are not stored yet, and of those that it has not acknowledged; further ones
+    /// wait. Default 100.
+    pub in_flight_max: NonZeroU16,
+    /// Limit of subscriptions of one connection. Default 1,000.
+    pub subscriptions_max: usize,
+    /// Topics whose messages are no values, with wildcards. They are acknowledged and dropped. Default: the log of ESPHome
+    /// and the lists of Zigbee2MQTT.
+    pub ignored_topics: Vec<String>,
+    /// Topics that stand for others.
+    pub topics: Vec<RenamedTopic>,
+}
+
+/// Topics of devices that cannot be changed, and the topic in their place.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct RenamedTopic {
+    /// The topics, with wildcards: `tele/+/SENSOR`.
+    pub from: String,
+    /// The topic in their place: each `+` stands for a level that matched, `#` for the rest.
+    pub to: String,
+}
+
+impl Default for Mqtt {
+    fn default() -> Mqtt {
+        let ignored_topics = [
+            "+/debug",
+            "+/bridge/converters",
+            "+/bridge/definitions",
+            "+/bridge/devices",
+            "+/bridge/extensions",
+            "+/bridge/groups",
+            "+/bridge/info",
+            "+/bridge/logging",
+        ];
+        Mqtt {
+            listen: None,
+            listen_tls: None,
+            proxy_protocol: false,
+            proxy_protocol_tls_only: false,
+            packet_bytes_max: 1 << 20,
+            in_flight_max: const { NonZeroU16::new(100).expect("more than 0") },
+            subscriptions_max: 1_000,
+            ignored_topics: ignored_topics.map(str::to_owned).to_vec(),
+            topics: Vec::new(),
+        }
+    }
+}
+
+impl Mqtt {
+    /// Returns true if any listener is set.
+    pub fn listens(&self) -> bool {
+        self.listen.or(self.listen_tls).is_some()
+    }
+
+    /// Returns true if connections to the TLS listener, or to the plain one, start with a PROXY protocol header.
+    pub(crate) fn is_proxied(&self, is_tls: bool) -> bool {
+        if self.proxy_protocol_tls_only { is_tls } else { self.proxy_protocol }
+    }
+
+    /// Returns the limits for an MQTT connection.
+    pub(crate) fn limits(&self, shared: &SharedConfig) -> Limits {
+        Limits {
+            packet_bytes_max: self.packet_bytes_max,
+            in_flight_max: self.in_flight_max,
+            packet_timeout: millis(shared.limits.body_timeout_ms),
+        }
+    }
+
+    pub(crate) fn rules(&self) -> Result<TopicRules, ConfigError> {
+        let renamed =
+            self.topics.iter().map(|topic| TopicRule { from: topic.from.clone(), to: topic.to.clone() });
+        TopicRules::new(&self.ignored_topics, &renamed.collect::<Vec<_>>()).map_err(ConfigError::Topics)
+    }
+
+    /// Checks the section, and its consistency with the shared settings.
+    pub fn check(&self, config: &SharedConfig) -> Result<(), ConfigError> {
+        let wrong = |setting, why| Err(ConfigError::Setting { setting, why });
+        self.rules()?;
+        if self.listen_tls.is_some() && config.tls.is_none() {
+            return wrong("mqtt.listen_tls", "[tls] must be set, too");
+        }
+        if self.listen.is_some_and(|address| address.ip().is_unspecified()) && !config.plaintext_anywhere {
+            let why =
+                "plain MQTT on every address of the machine: name one, or set plaintext_anywhere = true";
+            return wrong("mqtt.listen", why);
+        }
+        if self.listen.is_some() && !config.open && !config.plaintext_credentials {
+            let why = "passwords are taken over TLS only: set mqtt.listen_tls instead, or plaintext_credentials = true";
+            return wrong("mqtt.listen", why);
+        }
+        if self.packet_bytes_max < PACKET_BYTES_MIN {
+            return wrong("mqtt.packet_bytes_max", "must be at least 1024");
+        }
+        if self.packet_bytes_max >= config.limits.bodies_bytes_max {
+            return wrong("mqtt.packet_bytes_max", "must be less than limits.bodies_bytes_max");
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_proxy_protocol_applies_to_both_listeners_or_only_to_tls() {
+        for (proxy_protocol, proxy_protocol_tls_only, plain_and_tls) in [
+            (false, false, [false, false]),
+            (true, false, [true, true]),
+            (true, true, [false, true]),
+            (false, true, [false, true]),
+        ] {
+            let settings = Mqtt { proxy_protocol, proxy_protocol_tls_only, ..Mqtt::default() };
+            assert_eq!([false, true].map(|is_tls| settings.is_proxied(is_tls)), plain_and_tls);
+        }
+    }
+}

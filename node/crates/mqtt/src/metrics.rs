@@ -1,0 +1,159 @@
+//! Messages of MQTT clients, and a list of those that were refused, for `banyan ctl edges`: in version 3.1.1 nobody else
+//! learns that a message was dropped.
+
+use banyan_edge_core::metrics::{ProtocolMetrics, Totals};
+use banyan_metrics::{Histogram, Page, counters};
+use banyan_program::clock;
+use banyan_proto::v1::{EdgeReport, MqttRefusal};
+use parking_lot::Mutex;
+use std::{collections::HashMap, fmt, net::SocketAddr};
+use tracing::{debug, warn};
+
+/// Most entries in the list; a further one takes the place of the oldest.
+const REFUSALS_MAX: usize = 100;
+/// Most characters of a text that a client has sent.
+const TEXT_MAX: usize = 128;
+
+/// Counters for MQTT.
+#[derive(Debug)]
+pub(crate) struct MqttMetrics {
+    pub(crate) messages: MessageCounters,
+    pub(crate) deliveries: MqttDeliveryCounters,
+    /// Time from the arrival of a message to its acknowledgement.
+    pub(crate) times: Histogram,
+    pub(crate) refusals: MqttRefusals,
+}
+
+counters! {
+    /// Messages by result.
+    pub(crate) struct MessageCounters {
+        stored = "stored",
+        /// Retained, and equal to the newest value.
+        repeated = "repeated",
+        /// No values.
+        ignored = "ignored",
+        refused = "refused",
+        /// The cluster did not take them before their client had been gone for long.
+        lost = "lost",
+    }
+}
+
+counters! {
+    /// Messages to subscribers by result.
+    pub(crate) struct MqttDeliveryCounters {
+        sent = "sent",
+        /// The subscriber has acknowledged newer ones, but not this one.
+        given_up = "given_up",
+        /// Longer than the subscriber allows.
+        too_long = "too_long",
+    }
+}
+
+impl ProtocolMetrics for MqttMetrics {
+    fn write(&self, page: &mut Page<'_>) -> fmt::Result {
+        page.counts(
+            "edge_mqtt_messages",
+            "Messages that MQTT clients published, by result.",
+            "result",
+            self.messages.all(),
+        )?;
+        page.counts(
+            "edge_mqtt_deliveries",
+            "Messages to MQTT subscribers, by result.",
+            "result",
+            self.deliveries.all(),
+        )?;
+        page.histogram(
+            "edge_mqtt_message_seconds",
+            "How long it took until they were acknowledged.",
+            &self.times,
+        )
+    }
+
+    fn add_totals(&self, totals: &mut Totals) {
+        let MessageCounters { stored, repeated, ignored, refused, lost } = &self.messages;
+        totals.refused += refused.get();
+        totals.failed += lost.get();
+        totals.requests +=
+            [stored, repeated, ignored, refused, lost].iter().map(|count| count.get()).sum::<u64>();
+        totals.add_times(&self.times);
+    }
+
+    fn add_to_report(&self, report: &mut EdgeReport) {
+        report.mqtt_refusals = self.refusals.list();
+    }
+}
+
+impl Default for MqttMetrics {
+    fn default() -> MqttMetrics {
+        MqttMetrics {
+            messages: MessageCounters::default(),
+            deliveries: MqttDeliveryCounters::default(),
+            times: Histogram::of_times(),
+            refusals: MqttRefusals::default(),
+        }
+    }
+}
+
+/// The latest refusals.
+#[derive(Debug, Default)]
+pub(crate) struct MqttRefusals(Mutex<HashMap<RefusalKey, MqttRefusal>>);
+
+/// Entity, topic and reason. Many clients have another id each time.
+type RefusalKey = (String, String, String);
+
+impl MqttRefusals {
+    /// Adds a refusal. `entity`: the user name of a client that may not log in. The topic is empty if no message was refused.
+    pub(crate) fn add(&self, entity: &str, client_id: &str, source: SocketAddr, topic: &str, why: &str) {
+        let [entity, client_id, topic, why] = [entity, client_id, topic, why].map(printable);
+        let mut refusals = self.0.lock();
+        let key = (entity.clone(), topic.clone(), why.clone());
+        let is_new = !refusals.contains_key(&key);
+        if is_new && refusals.len() >= REFUSALS_MAX {
+            let oldest = refusals.iter().min_by_key(|(_, refusal)| refusal.at_ms).map(|(key, _)| key.clone());
+            refusals.remove(&oldest.unwrap_or_default());
+            debug!(entity, client_id, topic, why, "MQTT refused");
+        } else if is_new {
+            warn!(entity, client_id, topic, why, "MQTT refused");
+        }
+        let refusal = refusals.entry(key).or_default();
+        let times = refusal.times + 1;
+        let at_ms = clock::now_ms().cast_unsigned();
+        *refusal =
+            MqttRefusal { entity, client_id, source: source.ip().to_string(), topic, why, times, at_ms };
+    }
+
+    /// Returns the list, the latest first.
+    pub(crate) fn list(&self) -> Vec<MqttRefusal> {
+        let mut refusals: Vec<MqttRefusal> = self.0.lock().values().cloned().collect();
+        refusals.sort_by_key(|refusal| std::cmp::Reverse(refusal.at_ms));
+        refusals
+    }
+}
+
+/// Returns the beginning of a text without characters that a terminal obeys.
+fn printable(text: &str) -> String {
+    text.chars().filter(|c| !c.is_control()).take(TEXT_MAX).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn equal_refusals_are_counted_and_the_list_is_bounded() {
+        let refusals = MqttRefusals::default();
+        let source = SocketAddr::from(([192, 0, 2, 1], 7));
+        for id in ["1", "2", "plug\u{1b}[2J"] {
+            refusals.add("/m2m/applications/a", id, source, "tele/plug", "no right");
+        }
+        let list = refusals.list();
+        assert_eq!((list.len(), list[0].times, list[0].client_id.as_str()), (1, 3, "plug[2J"));
+        for number in 0..2 * REFUSALS_MAX {
+            refusals.add("a", "1", source, &number.to_string(), &"x".repeat(1_000));
+        }
+        let list = refusals.list();
+        assert_eq!(list.len(), REFUSALS_MAX);
+        assert!(list.iter().skip(1).all(|refusal| refusal.why.len() == TEXT_MAX));
+    }
+}

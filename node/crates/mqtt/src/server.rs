@@ -1,0 +1,197 @@
+//! Devices and applications that publish values by MQTT, and subscribe to them. Browsers do so over WebSockets, at the same
+//! ports.
+//!
+//! A connection lives at the edge that took it. A message is stored in the tree before it is acknowledged, and subscribers get it
+//! from there. `clients` knows who is connected, `login` lets them in, `session` serves one connection, `writer` stores its
+//! messages, `subscriptions` has those that it gets, and `kept` the sessions that outlast their connections.
+
+mod clients;
+mod keeper;
+mod kept;
+mod link;
+mod login;
+mod own_messages;
+mod progress;
+mod registration;
+mod session;
+mod source;
+mod subscriptions;
+mod turns;
+mod writer;
+
+use crate::{
+    config::Mqtt,
+    metrics::MqttMetrics,
+    protocol::{Limits, TopicRules},
+};
+use banyan_edge_core::{
+    cluster::Forwarder,
+    config::millis,
+    guard::Guard,
+    inbound::{ClusterContext, EdgeContext, Inbound, Port, StartError},
+    metrics::Metrics,
+    outbound::Outbound,
+};
+use banyan_http::identity::Identity;
+use banyan_net::{Acceptor, Budget, Channel, Plain, Proxied, RefusalCounters};
+use clients::Clients;
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+use tokio::{sync::SetOnce, task::JoinSet};
+use tokio_util::sync::CancellationToken;
+use tracing::{error, info};
+use writer::{Outcome, Sender, Writer};
+
+/// Time for which the cluster is asked for one message under the same id, so that it is stored once.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The listeners of `[mqtt]`.
+pub struct MqttListeners {
+    settings: Mqtt,
+    metrics: Arc<MqttMetrics>,
+    plain: Option<Port>,
+    tls: Option<Port>,
+    rules: TopicRules,
+    service: Option<Arc<Service>>,
+}
+
+/// Parts that all connections share.
+struct Service {
+    limits: Limits,
+    /// Time limit for a login, from the first octet to its answer.
+    login_timeout: Duration,
+    /// Limit for each connection.
+    subscriptions_max: usize,
+    /// The setting `mqtt.listen`.
+    plain_address: Option<SocketAddr>,
+    guard: Arc<Guard>,
+    clients: Arc<Clients>,
+    metrics: Arc<MqttMetrics>,
+    /// Counts what the shared limits reject.
+    refused: Arc<RefusalCounters>,
+    stop: CancellationToken,
+    /// Parts that exist once the cluster is known.
+    cluster: SetOnce<Arc<Cluster>>,
+}
+
+/// The way to the cluster.
+struct Cluster {
+    identity: Arc<dyn Identity>,
+    /// True in open mode: every client speaks for the operator.
+    is_open: bool,
+    rules: TopicRules,
+    writer: Arc<Writer>,
+    guard: Arc<Guard>,
+    /// For observers.
+    client: banyan_client::Client,
+    budget: Budget,
+}
+
+impl Service {
+    /// Counts what became of a message.
+    fn count(&self, sender: &Sender, topic: &str, outcome: &Outcome) {
+        let messages = &self.metrics.messages;
+        let counter = match outcome {
+            Outcome::Stored => &messages.stored,
+            Outcome::Repeated => &messages.repeated,
+            Outcome::Ignored => &messages.ignored,
+            Outcome::Refused(refusal) => {
+                self.report(sender, topic, &refusal.why);
+                &messages.refused
+            }
+            Outcome::Revoked(why) => {
+                self.report(sender, topic, why);
+                &messages.refused
+            }
+        };
+        counter.inc();
+    }
+
+    /// Tells the operator that something was refused.
+    fn report(&self, sender: &Sender, topic: &str, why: &str) {
+        let Sender { client, id, peer, .. } = sender;
+        self.metrics.refusals.add(&client.entity.0, id, peer.address, topic, why);
+    }
+}
+
+impl MqttListeners {
+    /// Binds the ports and registers the metrics.
+    pub fn bind(settings: &Mqtt, metrics: &Metrics) -> Result<MqttListeners, StartError> {
+        Ok(MqttListeners {
+            settings: settings.clone(),
+            metrics: metrics.register(MqttMetrics::default()),
+            plain: Port::bind("mqtt.listen", settings.listen)?,
+            tls: Port::bind("mqtt.listen_tls", settings.listen_tls)?,
+            rules: settings.rules()?,
+            service: None,
+        })
+    }
+}
+
+impl Inbound for MqttListeners {
+    fn ports(&self) -> Vec<&Port> {
+        self.plain.iter().chain(&self.tls).collect()
+    }
+
+    fn serve(&mut self, edge: &EdgeContext, tasks: &mut JoinSet<()>) -> Result<(), StartError> {
+        let EdgeContext { config, metrics, stop, .. } = edge;
+        if !self.settings.listens() {
+            return Ok(());
+        }
+        let service = Arc::new(Service {
+            limits: self.settings.limits(config),
+            login_timeout: millis(config.limits.header_timeout_ms),
+            subscriptions_max: self.settings.subscriptions_max,
+            plain_address: self.settings.listen,
+            guard: Arc::clone(&edge.guard),
+            clients: Arc::new(Clients::new(Arc::clone(&self.metrics))),
+            metrics: Arc::clone(&self.metrics),
+            refused: Arc::clone(&metrics.refused),
+            stop: stop.clone(),
+            cluster: SetOnce::new(),
+        });
+        let without_tls: Arc<dyn Channel> = Arc::new(Plain);
+        for (port, channel) in
+            [(self.plain.take(), Some(without_tls)), (self.tls.take(), edge.tls_of("mqtt.listen_tls"))]
+        {
+            let (Some(port), Some(mut channel)) = (port, channel) else { continue };
+            info!(address = %port.address, "{} takes MQTT", port.setting);
+            let mut acceptor = edge.acceptor();
+            let is_proxied = self.settings.is_proxied(channel.shakes_hands());
+            if is_proxied {
+                channel = Arc::new(Proxied(channel));
+                // All connections come from the balancer.
+                acceptor = Acceptor { source_connections_max: 0, source_half_open_max: 0, ..acceptor };
+            }
+            if is_proxied || !channel.shakes_hands() {
+                acceptor.handshakes_per_second = 0;
+            }
+            let channel = metrics.with_connection_counters(port.setting, channel);
+            let service = Arc::clone(&service);
+            let stop = stop.clone();
+            tasks.spawn(async move {
+                let serve = |new| session::serve(Arc::clone(&service), Arc::clone(&channel), new);
+                acceptor.serve(port.into_listener(), stop.cancelled(), || {}, serve).await;
+            });
+        }
+        self.service = Some(service);
+        Ok(())
+    }
+
+    fn open(&mut self, edge: &EdgeContext, cluster: &ClusterContext) -> Vec<Box<dyn Outbound>> {
+        let Some(service) = &self.service else { return Vec::new() };
+        let forwarder = Forwarder { timeout: REQUEST_TIMEOUT, ..cluster.forwarder().clone() };
+        let cluster = Cluster {
+            identity: Arc::clone(&cluster.identity),
+            is_open: edge.config.open,
+            rules: self.rules.clone(),
+            writer: Arc::new(Writer::new(forwarder, cluster, edge, Arc::clone(&self.metrics))),
+            guard: Arc::clone(&edge.guard),
+            client: edge.client.clone(),
+            budget: cluster.budget(),
+        };
+        if service.cluster.set(Arc::new(cluster)).is_err() {
+            error!("the door was open already");
+        }
+        Vec::new()
+    }
+}

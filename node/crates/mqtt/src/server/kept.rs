@@ -1,0 +1,401 @@
+//! Sessions that outlast their connections (docs/decisions/0072).
+//!
+//! Nothing is queued: the containers keep the messages. A session is a document with its subscriptions and how far each has come.
+//! It lies in the tree of the client's entity, below a container to which no topic leads, so any edge can go on with it.
+//! Recent changes to a large session are stored next to the document, as an [`Amendment`] (docs/decisions/0084).
+
+use super::{
+    progress::{Checkpoint, MessagePlace},
+    source::{Beginning, Source, WhenFull},
+    writer::{Sender, Writer},
+};
+use crate::protocol::{MessageRefusal, QoS, RetainedWanted, Subscription, value};
+use banyan_client::{Client, observe::Position};
+use banyan_model::{
+    Body, Method, Path, Representation, RequestPrimitive, ResourceType, StatusCode, Timestamp, Value,
+    path::Slot,
+};
+use banyan_program::clock;
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use std::{collections::HashSet, num::NonZeroU32, sync::Arc, time::Duration};
+
+/// Container with the sessions of an entity.
+const SESSIONS: &str = "$mqtt";
+/// Container of a session in which a connection says that it has ended, because the client has another one.
+const ENDED: &str = "ended";
+/// Container of a session that holds its latest [`Amendment`].
+const AMENDMENT: &str = "amendment";
+/// A document with fewer subscriptions is cheap to rewrite, and is never amended.
+pub(super) const AMENDED_FROM: usize = 32;
+const MEDIA_TYPE: &str = "application/json";
+/// Time for which the document is kept beyond the session while the client is connected, so that it is renewed rarely.
+const MARGIN: Duration = Duration::from_secs(2 * 60 * 60);
+/// Most containers of one subscription whose last messages are remembered. Those of others may come again.
+const SEEN_MAX: usize = 1_000;
+
+/// A session as stored.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Document {
+    /// The connection that wrote it.
+    pub(super) connection: u64,
+    /// False once the client has left.
+    pub(super) is_connected: bool,
+    pub(super) subscriptions: Vec<KeptSubscription>,
+    /// Distinguishes the documents that one connection writes while its client is connected. Missing before 0.4.0.
+    #[serde(default)]
+    pub(super) revision: u64,
+}
+
+/// All changes to the subscriptions since one document was written.
+///
+/// It must not parse as a [`Document`], which [`Watch::ended`] would take for the end of the connection.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(super) struct Amendment {
+    /// The connection and the revision of that document.
+    pub(super) connection: u64,
+    pub(super) revision: u64,
+    /// The filters that were subscribed to or unsubscribed from.
+    pub(super) filters: HashSet<String>,
+    /// The current subscriptions to those filters.
+    pub(super) replacements: Vec<KeptSubscription>,
+}
+
+/// A subscription as stored.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(super) struct KeptSubscription {
+    filter: String,
+    qos: u8,
+    leaves_out_own: bool,
+    keeps_retain_flag: bool,
+    identifier: Option<NonZeroU32>,
+    sources: Vec<KeptSource>,
+}
+
+/// How far one source has come.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+struct KeptSource {
+    scope: String,
+    /// By the last slot of each range.
+    times_ms: Vec<(u64, i64)>,
+    seen: Vec<SeenMessage>,
+    sent_until_ms: Option<i64>,
+}
+
+/// The last message of a container that the client has acknowledged.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+struct SeenMessage {
+    container: String,
+    time_ms: i64,
+    sequence: u64,
+}
+
+impl Document {
+    /// Applies an amendment, unless it belongs to another document.
+    fn amend(&mut self, amendment: Amendment) {
+        if amendment.connection == self.connection && amendment.revision == self.revision {
+            self.subscriptions.retain(|subscription| !amendment.filters.contains(&subscription.filter));
+            self.subscriptions.extend(amendment.replacements);
+        }
+    }
+}
+
+impl KeptSubscription {
+    /// `sources`: by their paths. Those of QoS 0 are not remembered, because nothing is kept for them.
+    pub(super) fn new<'a>(
+        subscription: &Subscription,
+        sources: impl Iterator<Item = (&'a Path, &'a Checkpoint)>,
+    ) -> KeptSubscription {
+        let sources = sources.filter(|_| subscription.qos > QoS::AtMostOnce).map(|(scope, checkpoint)| {
+            let Checkpoint { position, seen, sent_until } = checkpoint;
+            let seen = seen.iter().take(SEEN_MAX).map(|(container, place)| SeenMessage {
+                container: container.to_string(),
+                time_ms: place.time.0,
+                sequence: place.sequence,
+            });
+            KeptSource {
+                scope: scope.to_string(),
+                times_ms: position.times().map(|(last, time)| (last.0, time.0)).collect(),
+                seen: seen.collect(),
+                sent_until_ms: sent_until.map(|time| time.0),
+            }
+        });
+        KeptSubscription {
+            filter: subscription.filter.clone(),
+            qos: subscription.qos as u8,
+            leaves_out_own: subscription.leaves_out_own,
+            keeps_retain_flag: subscription.keeps_retain_flag,
+            identifier: subscription.identifier,
+            sources: sources.collect(),
+        }
+    }
+
+    pub(super) fn subscription(&self) -> Subscription {
+        Subscription {
+            filter: self.filter.clone(),
+            qos: match self.qos {
+                0 => QoS::AtMostOnce,
+                1 => QoS::AtLeastOnce,
+                _ => QoS::ExactlyOnce,
+            },
+            leaves_out_own: self.leaves_out_own,
+            keeps_retain_flag: self.keeps_retain_flag,
+            retained: RetainedWanted::Never,
+            identifier: self.identifier,
+        }
+    }
+
+    /// Returns where the source of a path goes on.
+    pub(super) fn beginning(&self, scope: &Path) -> Beginning {
+        let scope = scope.to_string();
+        let Some(source) = self.sources.iter().find(|source| source.scope == scope) else {
+            return Beginning::Next;
+        };
+        let times = source.times_ms.iter().map(|(last, time)| (Slot(*last), Timestamp(*time)));
+        let seen = source.seen.iter().filter_map(|seen| {
+            let place = MessagePlace { time: Timestamp(seen.time_ms), sequence: seen.sequence };
+            Some((Path::parse(&seen.container)?, place))
+        });
+        Beginning::After(Checkpoint {
+            position: Position::from_times(times),
+            seen: seen.collect(),
+            sent_until: source.sent_until_ms.map(Timestamp),
+        })
+    }
+}
+
+/// The place of one session in the tree.
+#[derive(Clone)]
+pub(super) struct SessionPlace {
+    writer: Arc<Writer>,
+    client: Client,
+    sender: Arc<Sender>,
+    container: Path,
+    pub(super) connection: u64,
+}
+
+/// Sign of another connection in a session's document.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Intrusion {
+    /// The client has connected elsewhere.
+    Replaced,
+    /// The connection before this one has written late.
+    Overwritten,
+}
+
+impl SessionPlace {
+    /// Returns the place; `None` if the client has none, because it belongs to another SCL or its id is no name.
+    pub(super) fn new(
+        writer: &Arc<Writer>,
+        client: &Client,
+        sender: &Arc<Sender>,
+        client_id: &str,
+    ) -> Option<SessionPlace> {
+        let own = writer.scl().local_path(&sender.client.entity.0)?;
+        // The name of a resource has no slash.
+        let name = client_id.replace('%', "%25").replace('/', "%2F");
+        let sessions = own.child("containers").child(SESSIONS);
+        let container = sessions.child("subcontainers").child(name);
+        container.is_sound().then(|| SessionPlace {
+            writer: Arc::clone(writer),
+            client: client.clone(),
+            sender: Arc::clone(sender),
+            container,
+            connection: rand::random(),
+        })
+    }
+
+    /// Returns the document with its amendment applied, if there is one that this release can read.
+    pub(super) async fn read(&self) -> Option<Document> {
+        let mut document: Document = self.latest(&self.container).await?;
+        if document.is_connected
+            && document.subscriptions.len() >= AMENDED_FROM
+            && let Some(amendment) = self.latest(&self.subcontainer(AMENDMENT)).await
+        {
+            document.amend(amendment);
+        }
+        Some(document)
+    }
+
+    async fn latest<T: DeserializeOwned>(&self, container: &Path) -> Option<T> {
+        let latest = container.child("contentInstances").child("latest");
+        let question = || RequestPrimitive::new(Method::Retrieve, latest.clone(), self.entity());
+        match self.writer.ask(&self.sender, question).await.body {
+            Body::Representation(instance) => match instance.get("content") {
+                Some(Value::Content(content)) => serde_json::from_slice(&content.bytes).ok(),
+                _ => None,
+            },
+            _ => None,
+        }
+    }
+
+    /// Stores the document.
+    ///
+    /// # Errors
+    /// The cluster refuses it, for example because there are too many resources.
+    pub(super) async fn write(&self, document: &Document) -> Result<(), MessageRefusal> {
+        self.store(&self.container, document).await
+    }
+
+    /// Stores the amendment in place of the previous one.
+    ///
+    /// # Errors
+    /// The cluster rejects it.
+    pub(super) async fn amend(&self, amendment: &Amendment) -> Result<(), MessageRefusal> {
+        self.store(&self.subcontainer(AMENDMENT), amendment).await
+    }
+
+    async fn store(&self, container: &Path, value: &(impl Serialize + Sync)) -> Result<(), MessageRefusal> {
+        let bytes = serde_json::to_vec(value).expect("texts and numbers only").into();
+        let instance = || value::instance(container, MEDIA_TYPE, &bytes, self.entity());
+        self.writer.store_own(&self.sender, container, instance).await
+    }
+
+    /// Keeps the document for as long as the session, counted from now.
+    pub(super) async fn keep(&self, session_expiry: Duration, is_connected: bool) {
+        self.keep_latest(&self.container, session_expiry, is_connected).await;
+    }
+
+    /// Keeps the latest amendment for at least as long as the document.
+    pub(super) async fn keep_amendment(&self, session_expiry: Duration) {
+        self.keep_latest(&self.subcontainer(AMENDMENT), session_expiry, true).await;
+    }
+
+    async fn keep_latest(&self, path: &Path, session_expiry: Duration, is_connected: bool) {
+        let margin = if is_connected { MARGIN } else { Duration::ZERO };
+        let millis = i64::try_from((session_expiry + margin).as_millis()).unwrap_or(i64::MAX);
+        let mut container = Representation::new(ResourceType::Container);
+        container.set("expirationTime", Value::Datetime(Timestamp(clock::now_ms().saturating_add(millis))));
+        container.set("maxNrOfInstances", Value::Long(1));
+        let update = || RequestPrimitive {
+            body: Body::Representation(container.clone()),
+            ..RequestPrimitive::new(Method::Update, path.clone(), self.entity())
+        };
+        let answer = self.writer.ask(&self.sender, update).await;
+        if answer.status != StatusCode::Ok {
+            tracing::debug!(status = ?answer.status, info = answer.info, "an MQTT session is kept for another time");
+        }
+    }
+
+    pub(super) async fn delete(&self) {
+        let deletion = || RequestPrimitive::new(Method::Delete, self.container.clone(), self.entity());
+        self.writer.ask(&self.sender, deletion).await;
+    }
+
+    /// Says that this connection has ended, after its will, and how far its subscriptions have come.
+    pub(super) async fn say_ended(&self, subscriptions: Vec<KeptSubscription>) -> Result<(), MessageRefusal> {
+        let document =
+            Document { connection: self.connection, is_connected: false, subscriptions, revision: 0 };
+        self.store(&self.subcontainer(ENDED), &document).await
+    }
+
+    /// Watches the document from now on.
+    ///
+    /// # Errors
+    /// A node does not offer this.
+    pub(super) async fn watch(&self) -> Result<Watch, MessageRefusal> {
+        let scope = self.container.clone();
+        let source =
+            Source::open(self.client.clone(), scope, self.entity(), Beginning::Next, WhenFull::Wait).await?;
+        Ok(Watch { source, container: self.container.clone(), connection: self.connection })
+    }
+
+    fn subcontainer(&self, name: &str) -> Path {
+        self.container.child("subcontainers").child(name)
+    }
+
+    fn entity(&self) -> banyan_model::Entity {
+        self.sender.client.entity.clone()
+    }
+}
+
+/// The documents that others write into a session.
+pub(super) struct Watch {
+    source: Source,
+    container: Path,
+    connection: u64,
+}
+
+impl Watch {
+    /// Waits until another connection writes the document. `before`: the one that this connection has replaced.
+    pub(super) async fn intrusion(&mut self, before: Option<u64>) -> Intrusion {
+        loop {
+            let arrival = self.source.next().await;
+            if arrival.container != self.container {
+                continue;
+            }
+            match serde_json::from_slice::<Document>(&arrival.instance.content.bytes) {
+                Ok(document) if document.connection == self.connection => {}
+                Ok(document) if Some(document.connection) == before => return Intrusion::Overwritten,
+                _ => return Intrusion::Replaced,
+            }
+        }
+    }
+
+    /// Waits until another connection has ended. Returns how far its subscriptions have come.
+    pub(super) async fn ended(&mut self, connection: u64) -> Vec<KeptSubscription> {
+        loop {
+            let arrival = self.source.next().await;
+            let document = serde_json::from_slice::<Document>(&arrival.instance.content.bytes);
+            if arrival.container != self.container
+                && let Ok(document) = document
+                && document.connection == connection
+            {
+                return document.subscriptions;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_amendment_applies_only_to_its_own_document() {
+        // As 0.3.0 writes it.
+        let stored = r#"{"connection":7,"is_connected":true,"subscriptions":[{"filter":"a","qos":1,
+            "leaves_out_own":false,"keeps_retain_flag":false,"identifier":null,"sources":[]}]}"#;
+        let document: Document = serde_json::from_str(stored).expect("a document");
+        let added = KeptSubscription { filter: "b".to_owned(), ..document.subscriptions[0].clone() };
+        for (connection, revision, expected) in [(7, 0, "b"), (7, 1, "a"), (8, 0, "a")] {
+            let filters = ["a".to_owned(), "b".to_owned()].into();
+            let amendment = Amendment { connection, revision, filters, replacements: vec![added.clone()] };
+            let json = serde_json::to_string(&amendment).expect("JSON");
+            assert!(serde_json::from_str::<Document>(&json).is_err());
+            let mut amended = document.clone();
+            amended.amend(amendment);
+            let filters: Vec<&str> = amended.subscriptions.iter().map(|kept| kept.filter.as_str()).collect();
+            assert_eq!(filters, [expected]);
+        }
+    }
+
+    #[test]
+    fn a_subscription_comes_back_as_it_was() {
+        let subscription = Subscription {
+            filter: "tele/#".to_owned(),
+            qos: QoS::ExactlyOnce,
+            leaves_out_own: true,
+            keeps_retain_flag: true,
+            retained: RetainedWanted::Never,
+            identifier: NonZeroU32::new(7),
+        };
+        let [scope, container] = ["containers/a b", "containers/a b/subcontainers/c"]
+            .map(|text| Path::parse(text).expect("a path"));
+        let checkpoint = Checkpoint {
+            position: Position::from_times([(Slot(7), Timestamp(-1)), (Slot(u64::MAX), Timestamp(5))]),
+            seen: [(container, MessagePlace { time: Timestamp(6), sequence: 2 })].into(),
+            sent_until: Some(Timestamp(9)),
+        };
+        let kept = KeptSubscription::new(&subscription, [(&scope, &checkpoint)].into_iter());
+        let text = serde_json::to_string(&kept).expect("JSON");
+        let read: KeptSubscription = serde_json::from_str(&text).expect("the same");
+        assert_eq!((&read, &read.subscription()), (&kept, &subscription));
+        assert!(matches!(read.beginning(&scope), Beginning::After(found) if found == checkpoint));
+        assert!(matches!(read.beginning(&Path::scl_base()), Beginning::Next));
+
+        // Orders of last week are no use for a subscription that may miss messages.
+        let fleeting = Subscription { qos: QoS::AtMostOnce, ..subscription };
+        let kept = KeptSubscription::new(&fleeting, [(&scope, &checkpoint)].into_iter());
+        assert!(matches!(kept.beginning(&scope), Beginning::Next));
+    }
+}

@@ -1,0 +1,121 @@
+//! The beginning of a connection: who the client is.
+
+use super::{Cluster, Service, link::Link};
+use crate::protocol::{self as mqtt, Client, Event, Login, LoginRefusal};
+use banyan_edge_core::guard::CredentialWatch;
+use banyan_net::{HalfOpen, Peer};
+use http::HeaderMap;
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+use tokio::time::{sleep, timeout};
+use tracing::debug;
+
+/// Time for the cluster to identify a client. PubSubClient waits 15 s for the answer.
+const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(10);
+/// Pause between two attempts of that.
+const IDENTIFY_AGAIN: Duration = Duration::from_millis(500);
+
+/// A client that may come in, and has no answer yet.
+pub(super) struct Newcomer {
+    pub(super) link: Link,
+    pub(super) login: Login,
+    pub(super) client: Client,
+    pub(super) credential: CredentialWatch,
+    pub(super) cluster: Arc<Cluster>,
+}
+
+/// Identifies a client. `None`: it did not want to come in, may not, or the cluster does not answer.
+pub(super) async fn log_in(
+    service: &Arc<Service>,
+    link: Link,
+    peer: &Peer,
+    half_open: HalfOpen,
+) -> Option<Newcomer> {
+    let address = peer.address;
+    let (mut link, login) = match timeout(service.login_timeout, read_login(service, link, peer)).await {
+        Ok(Some((link, Some(login)))) => (link, login),
+        Ok(Some((link, None))) => {
+            link.end().await;
+            return None;
+        }
+        Ok(None) => return None,
+        Err(_) => {
+            debug!(%address, "no CONNECT in time");
+            return None;
+        }
+    };
+    let identifying = service.stop.run_until_cancelled(identify(service, peer, &login, half_open));
+    // A client that is told that the server is unavailable may never come back, so it is told nothing.
+    let (cluster, client) = timeout(IDENTIFY_TIMEOUT, identifying).await.ok()??;
+    match client {
+        Ok((client, credential)) => Some(Newcomer { link, login, client, credential, cluster }),
+        Err(refusal) => {
+            // Without a password, the user may be a token.
+            let user = login.user.as_deref().filter(|_| login.password.is_some()).unwrap_or_default();
+            service.metrics.refusals.add(user, &login.client_id, address, "", refusal.why());
+            link.connection.refuse(&refusal);
+            link.end().await;
+            None
+        }
+    }
+}
+
+/// Reads the first packet, which may come through a WebSocket. `None`: the connection has ended already.
+async fn read_login(service: &Service, link: Link, peer: &Peer) -> Option<(Link, Option<Login>)> {
+    let check = |headers: &HeaderMap| {
+        service.guard.check_page(service.plain_address, peer, headers).map_err(|refusal| {
+            service.metrics.refusals.add("", "", peer.address, "", &refusal.info);
+            refusal.info
+        })
+    };
+    let mut link = match link.open(check).await {
+        Ok(link) => link,
+        Err(refusal) => {
+            debug!(address = %peer.address, %refusal, "no WebSocket");
+            return None;
+        }
+    };
+    loop {
+        match link.connection.read(Instant::now()) {
+            Ok(Some(Event::Login(login))) => return Some((link, Some(*login))),
+            Ok(_) => {}
+            // Scanners and health checks, mostly.
+            Err(fault) => {
+                debug!(%fault, "a connection without a login");
+                return Some((link, None));
+            }
+        }
+        if !link.exchange(true).await {
+            return Some((link, None));
+        }
+    }
+}
+
+/// Identifies a client as soon as the rate limits and the cluster allow.
+async fn identify(
+    service: &Service,
+    peer: &Peer,
+    login: &Login,
+    half_open: HalfOpen,
+) -> (Arc<Cluster>, Result<(Client, CredentialWatch), LoginRefusal>) {
+    // Counted before the credential is checked, so that failed logins count too. Until then the connection is half open,
+    // which limits the number of logins that one source can have waiting.
+    service.guard.wait_source(peer.address).await;
+    drop(half_open);
+    let cluster = Arc::clone(service.cluster.wait().await);
+    let operator = cluster.is_open.then(|| cluster.writer.scl());
+    loop {
+        match mqtt::authenticate(&cluster.identity, peer, login, operator).await {
+            Ok((client, credential)) => {
+                let credential = service.guard.watch(&credential);
+                // Looking for the client's session is a request to the cluster.
+                service.guard.wait_entity(cluster.writer.scl(), &client.entity).await;
+                return (cluster, Ok((client, credential)));
+            }
+            Err(Some(refusal)) => return (cluster, Err(refusal)),
+            Err(None) => sleep(IDENTIFY_AGAIN).await,
+        }
+    }
+}

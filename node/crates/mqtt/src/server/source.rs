@@ -1,0 +1,157 @@
+//! New messages of the containers at or below one path, for one subscription.
+
+use super::progress::{Checkpoint, MessagePlace};
+use crate::protocol::{MessageRefusal, RefusalCause};
+use banyan_client::{
+    Client, RequestError,
+    observe::{Arrival, News, Observation, Observer, Position},
+};
+use banyan_model::{Entity, Path, Timestamp};
+use banyan_program::backoff::Backoff;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+use tracing::debug;
+
+/// Time for one attempt to find the leaders.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+const PAUSE_MAX: Duration = Duration::from_secs(10);
+
+/// The first messages of a source.
+#[derive(Clone, Debug)]
+pub(super) enum Beginning {
+    /// The next message.
+    Next,
+    /// The retained messages.
+    Retained,
+    /// Those that an earlier connection has not got.
+    After(Checkpoint),
+}
+
+/// What a source does if a node has reached `request.observers_max`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum WhenFull {
+    /// For a new subscription, whose client is waiting for the SUBACK.
+    Fail,
+    /// For a subscription or a session that the client already relies on.
+    Wait,
+}
+
+pub(super) struct Source {
+    client: Client,
+    entity: Entity,
+    pub(super) scope: Path,
+    observer: Observer,
+    /// Where it has begun.
+    pub(super) beginning: Checkpoint,
+}
+
+impl Source {
+    /// Begins to observe as soon as the cluster can. All messages that are stored from then on will come.
+    ///
+    /// # Errors
+    /// A node does not offer this, or is full.
+    pub(super) async fn open(
+        client: Client,
+        scope: Path,
+        entity: Entity,
+        beginning: Beginning,
+        when_full: WhenFull,
+    ) -> Result<Source, MessageRefusal> {
+        let with_retained = matches!(beginning, Beginning::Retained);
+        let checkpoint = match beginning {
+            Beginning::After(checkpoint) => Some(checkpoint),
+            Beginning::Next | Beginning::Retained => None,
+        };
+        let since = checkpoint.as_ref().map(|checkpoint| checkpoint.position.clone());
+        let observation = Observation { scope: scope.clone(), entity: entity.clone(), since };
+        let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
+        let mut observer = loop {
+            let deadline = Instant::now() + OPEN_TIMEOUT;
+            let opened = if with_retained {
+                client.observe_with_retained(observation.clone(), deadline).await
+            } else {
+                client.observe(observation.clone(), deadline).await
+            };
+            match opened {
+                Ok(observer) => break observer,
+                Err(RequestError::Refused(why)) => return Err(MessageRefusal::new(RefusalCause::Other, why)),
+                Err(RequestError::Busy { .. }) if when_full == WhenFull::Fail => {
+                    let why = "a node has no capacity for more watches (request.observers_max)";
+                    return Err(MessageRefusal::new(RefusalCause::Quota, why));
+                }
+                Err(failure) => debug!(%failure, "an observer is not open yet"),
+            }
+            sleep(backoff.failed(rand::random())).await;
+        };
+        let beginning = checkpoint
+            .unwrap_or_else(|| Checkpoint { position: observer.position().clone(), ..Checkpoint::default() });
+        Ok(Source { client, entity, scope, observer, beginning })
+    }
+
+    /// Waits for the next message. If the future is dropped, it comes with the next call.
+    pub(super) async fn next(&mut self) -> Arrival {
+        loop {
+            if let Some(arrival) = self.next_or_position().await {
+                return arrival;
+            }
+        }
+    }
+
+    /// Like [`Source::next`], but returns `None` when only the position has moved on.
+    pub(super) async fn next_or_position(&mut self) -> Option<Arrival> {
+        let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
+        loop {
+            match self.observer.next_news().await {
+                Ok(News::Arrival(arrival)) if self.is_seen(&arrival) => continue,
+                Ok(News::Arrival(arrival)) => return Some(arrival),
+                Ok(News::Position) => return None,
+                Ok(News::Unreadable) => continue,
+                Err(failure) => debug!(%failure, "an observer has ended"),
+            }
+            sleep(backoff.failed(rand::random())).await;
+            let observation = Observation {
+                scope: self.scope.clone(),
+                entity: self.entity.clone(),
+                since: Some(self.observer.position().clone()),
+            };
+            match self.client.observe(observation, Instant::now() + OPEN_TIMEOUT).await {
+                Ok(observer) => self.observer = observer,
+                Err(failure) => debug!(%failure, "an observer is not open again"),
+            }
+        }
+    }
+
+    /// Waits for the next retained message with which it has begun; `None`: it has returned them all.
+    pub(super) async fn next_retained(&mut self) -> Option<Arrival> {
+        match self.observer.next_retained().await {
+            Ok(arrival) => arrival,
+            Err(failure) => {
+                debug!(%failure, "an observer has ended before all retained messages had come");
+                None
+            }
+        }
+    }
+
+    /// Returns true if an earlier connection of the client got the message.
+    fn is_seen(&self, arrival: &Arrival) -> bool {
+        let seen = self.beginning.seen.get(&arrival.container);
+        seen.is_some_and(|seen| MessagePlace::of(arrival) <= *seen)
+    }
+
+    /// Returns true if an earlier connection of the client may have got the message.
+    pub(super) fn is_again(&self, arrival: &Arrival) -> bool {
+        self.beginning.sent_until.is_some_and(|sent| arrival.instance.creation_time <= sent)
+    }
+
+    /// Returns where another source goes on after the last message.
+    pub(super) fn position(&mut self) -> Position {
+        self.observer.position().clone()
+    }
+}
+
+/// Returns the time up to which a position has everything of a container.
+pub(super) fn time_of(position: &Position, container: &Path) -> Option<Timestamp> {
+    let slot = container.slot();
+    position.times().find(|(last, _)| slot <= *last).map(|(_, time)| time)
+}

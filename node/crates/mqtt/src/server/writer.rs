@@ -1,0 +1,268 @@
+//! Stores messages as contentInstances, and creates the containers of their senders.
+//!
+//! A message is tried again until the cluster answers: nearly all devices send it once and never ask what came of it.
+
+use super::registration::Registration;
+use crate::{
+    metrics::MqttMetrics,
+    protocol::{Client, Message, MessageRefusal, RefusalCause, value},
+};
+use banyan_edge_core::{
+    cluster::Forwarder,
+    guard::CredentialWatch,
+    inbound::{ClusterContext, EdgeContext},
+};
+use banyan_http::Handler;
+use banyan_model::{
+    Body, Method, Path, Refusal, Representation, RequestPrimitive, ResourceType, ResponsePrimitive, Scl,
+    StatusCode, Value, primitive::ReferencePoint,
+};
+use banyan_net::Peer;
+use std::{sync::Arc, time::Duration};
+use tokio::time::sleep;
+
+/// Pause before the next attempt if the cluster does not say how long.
+const PAUSE: Duration = Duration::from_secs(1);
+/// Longest pause between two attempts.
+const PAUSE_MAX: Duration = Duration::from_secs(10);
+/// Number of attempts after which the operator learns why a write is delayed. An election needs fewer.
+const ATTEMPTS_UNREPORTED: u32 = 3;
+/// Number of segments in the path of a container directly below an application or an scl.
+const TOP_CONTAINER_SEGMENTS: usize = 4;
+
+pub(super) const CREDENTIAL_ENDED: &str = "the credential is no longer valid";
+const DELETED: &str = "the client's application was deleted while it was connected";
+
+/// Stores messages in the tree.
+pub(super) struct Writer {
+    forwarder: Forwarder,
+    metrics: Arc<MqttMetrics>,
+    scl: Scl,
+    point: ReferencePoint,
+}
+
+/// A client that has logged in, and its address.
+pub(super) struct Sender {
+    pub(super) client: Client,
+    /// Its client id; empty if it left that to the server.
+    pub(super) id: String,
+    pub(super) peer: Peer,
+    pub(super) credential: CredentialWatch,
+    pub(super) registration: Registration,
+}
+
+/// What became of a message.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Outcome {
+    Stored,
+    /// It is the newest value already.
+    Repeated,
+    /// It is no value.
+    Ignored,
+    Refused(MessageRefusal),
+    /// The client has lost its access for this reason, and its connection must close.
+    Revoked(&'static str),
+}
+
+impl Writer {
+    pub(super) fn new(
+        forwarder: Forwarder,
+        cluster: &ClusterContext,
+        edge: &EdgeContext,
+        metrics: Arc<MqttMetrics>,
+    ) -> Writer {
+        Writer { forwarder, metrics, scl: cluster.scl().clone(), point: edge.point }
+    }
+
+    pub(super) fn scl(&self) -> &Scl {
+        &self.scl
+    }
+
+    /// Stores a message in a container. `is_own`: the container belongs to the sender, who may create it. `is_again`: it may
+    /// have come before, since clients send all retained messages with each connection.
+    pub(super) async fn store(
+        &self,
+        sender: &Sender,
+        container: &Path,
+        is_own: bool,
+        message: &Message,
+        is_again: bool,
+    ) -> Outcome {
+        self.wait_for_rate_limits(sender).await;
+        if sender.credential.has_ended() {
+            return Outcome::Revoked(CREDENTIAL_ENDED);
+        }
+        if sender.registration.is_deleted() {
+            return Outcome::Revoked(DELETED);
+        }
+        if is_again && self.is_newest(sender, container, message).await {
+            return Outcome::Repeated;
+        }
+        let instance = || value::store(container, message, sender.client.entity.clone());
+        // An empty message is for those who subscribe now, and there is nobody to keep it for.
+        let answer = if is_own && !message.payload.is_empty() {
+            self.create_instance(sender, container, instance).await
+        } else {
+            Ok(self.ask(sender, instance).await)
+        };
+        match answer {
+            Ok(answer) => match answer.status {
+                StatusCode::Created => Outcome::Stored,
+                // Readings with times of their own, which were sent again.
+                StatusCode::Ok => Outcome::Repeated,
+                StatusCode::NotFound if message.payload.is_empty() => Outcome::Ignored,
+                _ => Outcome::Refused(refusal(answer)),
+            },
+            Err(_) if sender.registration.is_deleted() => Outcome::Revoked(DELETED),
+            Err(refusal) => Outcome::Refused(refusal),
+        }
+    }
+
+    /// Stores an instance in a container of the sender, and creates that if it is missing.
+    ///
+    /// # Errors
+    /// The cluster refuses it.
+    pub(super) async fn store_own(
+        &self,
+        sender: &Sender,
+        container: &Path,
+        instance: impl Fn() -> RequestPrimitive,
+    ) -> Result<(), MessageRefusal> {
+        let answer = self.create_instance(sender, container, instance).await?;
+        if answer.status == StatusCode::Created { Ok(()) } else { Err(refusal(answer)) }
+    }
+
+    async fn create_instance(
+        &self,
+        sender: &Sender,
+        container: &Path,
+        instance: impl Fn() -> RequestPrimitive,
+    ) -> Result<ResponsePrimitive, MessageRefusal> {
+        // Read before the request: another message of the connection may be creating the application right now.
+        let was_registered = sender.registration.is_confirmed();
+        let mut answer = self.ask(sender, &instance).await;
+        if answer.status == StatusCode::NotFound {
+            self.create_containers(sender, container, was_registered).await?;
+            answer = self.ask(sender, instance).await;
+        }
+        // The operator's topics lead to many applications, none of which is its own.
+        let is_stored = matches!(answer.status, StatusCode::Created | StatusCode::Ok);
+        if is_stored && !was_registered && sender.client.entity.0 != self.scl.base {
+            sender.registration.confirm();
+        }
+        Ok(answer)
+    }
+
+    /// Waits until the rate limits allow the sender another message or filter, and counts it.
+    pub(super) async fn wait_for_rate_limits(&self, sender: &Sender) {
+        let guard = &self.forwarder.guard;
+        guard.wait_source(sender.peer.address).await;
+        guard.wait_entity(&self.scl, &sender.client.entity).await;
+    }
+
+    /// Returns true if a message has the value that its container got last.
+    async fn is_newest(&self, sender: &Sender, container: &Path, message: &Message) -> bool {
+        let latest = container.child("contentInstances").child("latest");
+        let entity = &sender.client.entity;
+        let question = || RequestPrimitive::new(Method::Retrieve, latest.clone(), entity.clone());
+        match self.ask(sender, question).await.body {
+            Body::Representation(instance) => {
+                matches!(instance.get("content"), Some(Value::Content(content)) if content.bytes == message.payload)
+            }
+            _ => false,
+        }
+    }
+
+    /// Creates a container and what is missing above it. `was_registered`: a missing application was deleted, and is not
+    /// created again.
+    async fn create_containers(
+        &self,
+        sender: &Sender,
+        container: &Path,
+        was_registered: bool,
+    ) -> Result<(), MessageRefusal> {
+        // From the container up to its application, the resources without their collections.
+        let segments = container.segments();
+        let first = if segments[0] == "scls" { 4 } else { 2 };
+        let resources = (first..=segments.len()).rev().step_by(2);
+        let resources: Vec<Path> =
+            resources.map(|length| Path::from_segments(segments[..length].to_vec())).collect();
+        let mut missing = 0;
+        for resource in &resources {
+            match self.ask(sender, || create(resource, sender)).await {
+                answer if is_there(&answer) => break,
+                answer if answer.status != StatusCode::NotFound => return Err(refusal(answer)),
+                _ if was_registered && resource.segments().len() == TOP_CONTAINER_SEGMENTS => {
+                    sender.registration.mark_deleted();
+                    return Err(MessageRefusal::new(RefusalCause::Right, DELETED));
+                }
+                _ => missing += 1,
+            }
+        }
+        for resource in resources[..missing].iter().rev() {
+            let answer = self.ask(sender, || create(resource, sender)).await;
+            if !is_there(&answer) {
+                return Err(refusal(answer));
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends a request until the cluster answers.
+    pub(super) async fn ask(
+        &self,
+        sender: &Sender,
+        request: impl Fn() -> RequestPrimitive,
+    ) -> ResponsePrimitive {
+        let mut attempt = 0;
+        loop {
+            let request = RequestPrimitive { reference_point: self.point, ..request() };
+            let answer = self.forwarder.exchange(request, &sender.peer).await.response;
+            if !matches!(answer.status, StatusCode::ServiceUnavailable | StatusCode::RequestTimeout) {
+                return answer;
+            }
+            sleep(pause(&answer, attempt)).await;
+            attempt += 1;
+            if attempt == ATTEMPTS_UNREPORTED {
+                let Sender { client, id, peer, .. } = sender;
+                let why = format!("delayed: {}", answer.info);
+                self.metrics.refusals.add(&client.entity.0, id, peer.address, "", &why);
+            }
+        }
+    }
+}
+
+/// Returns the pause after an answer: the time that it names, and more with each attempt.
+fn pause(answer: &ResponsePrimitive, attempt: u32) -> Duration {
+    let wanted = answer.retry_after_ms.map_or(PAUSE, |ms| Duration::from_millis(ms.into()));
+    (wanted * 2_u32.saturating_pow(attempt)).min(PAUSE_MAX).mul_f64(rand::random_range(0.5..1.0))
+}
+
+/// True if a resource exists after the answer to its creation.
+fn is_there(answer: &ResponsePrimitive) -> bool {
+    matches!(answer.status, StatusCode::Created | StatusCode::Conflict)
+}
+
+/// Returns the request that creates an application or a container.
+fn create(resource: &Path, sender: &Sender) -> RequestPrimitive {
+    let collection = resource.parent().unwrap_or_default();
+    let (resource_type, id) = match collection.name() {
+        Some("applications") => (ResourceType::Application, "appId"),
+        _ => (ResourceType::Container, "id"),
+    };
+    let mut representation = Representation::new(resource_type);
+    representation.set(id, Value::Text(resource.name().unwrap_or_default().to_owned()));
+    RequestPrimitive {
+        body: Body::Representation(representation),
+        ..RequestPrimitive::new(Method::Create, collection, sender.client.entity.clone())
+    }
+}
+
+fn refusal(answer: ResponsePrimitive) -> MessageRefusal {
+    match answer.status {
+        StatusCode::NotFound => {
+            MessageRefusal::new(RefusalCause::Right, "no such container, or no right to write there")
+        }
+        status => Refusal::new(status, answer.info).into(),
+    }
+}

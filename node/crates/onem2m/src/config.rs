@@ -1,0 +1,82 @@
+//! `[onem2m]`: the same tree for applications of oneM2M.
+
+use banyan_edge_core::config::{ConfigError, SharedConfig};
+use banyan_model::onem2m::id::{self, CseNames, NAME_RULE, is_name};
+use documented::DocumentedFields;
+use serde::{Deserialize, Serialize};
+
+/// The tree as oneM2M has it, at `listen` and `listen_tls`. All edges need the same names, and clients keep them.
+#[derive(Clone, Debug, Deserialize, Serialize, DocumentedFields)]
+#[serde(deny_unknown_fields, default)]
+pub struct OneM2m {
+    /// Answer requests of oneM2M, and send its notifications. Default false.
+    pub enabled: bool,
+    /// The name of CSEBase, with which structured addresses begin. Default `cse-in`.
+    pub name: String,
+    /// The CSE-ID. Default `/id-in`.
+    pub id: String,
+    /// The M2M-SP-ID, such as `//example.com`. An absolute ID or address with another provider matches nothing here. Default:
+    /// the host of `public_uri`.
+    pub provider: Option<String>,
+    /// Respond with 4103 instead of 4004 to an originator that has no permission at all on a resource, as the standard does.
+    /// `open` implies it. Default false.
+    pub reveal_resources: bool,
+    /// An authenticated application may register only with its own ID as `rn`, so that it cannot take another one's name.
+    /// Default false.
+    pub own_names: bool,
+    /// Every originator may do everything, as scripts for servers without access control expect. For trials; needs `open`.
+    /// Default false.
+    pub without_rights: bool,
+}
+
+impl Default for OneM2m {
+    fn default() -> OneM2m {
+        OneM2m {
+            enabled: false,
+            name: "cse-in".to_owned(),
+            id: "/id-in".to_owned(),
+            provider: None,
+            reveal_resources: false,
+            own_names: false,
+            without_rights: false,
+        }
+    }
+}
+
+impl OneM2m {
+    /// Returns the names of the CSE.
+    pub fn names(&self) -> CseNames {
+        CseNames { name: self.name.clone(), id: self.id.trim_start_matches('/').to_owned() }
+    }
+
+    /// Returns the name of the provider, without its slashes.
+    pub(crate) fn provider_name(&self, public_uri: &str) -> String {
+        let host = || Some(public_uri.parse::<http::Uri>().ok()?.host()?.to_owned());
+        let configured = self.provider.as_ref().map(|provider| provider.trim_start_matches('/').to_owned());
+        configured.or_else(host).unwrap_or_default()
+    }
+
+    /// Checks the section, and its consistency with the shared settings.
+    pub fn check(&self, config: &SharedConfig) -> Result<(), ConfigError> {
+        let CseNames { name, id } = self.names();
+        for (setting, name) in [("onem2m.name", name), ("onem2m.id", id)] {
+            if !is_name(&name) {
+                return Err(ConfigError::Setting { setting, why: NAME_RULE });
+            }
+            if name.contains('.') && id::path_of(&name).is_some() {
+                return Err(ConfigError::Setting { setting, why: "has the form of a resource-ID" });
+            }
+        }
+        if self.provider.as_ref().is_some_and(|provider| !is_name(provider.trim_start_matches('/'))) {
+            let why = "must be a domain name, such as //example.com";
+            return Err(ConfigError::Setting { setting: "onem2m.provider", why });
+        }
+        if self.without_rights && !config.open {
+            return Err(ConfigError::Setting {
+                setting: "onem2m.without_rights",
+                why: "needs `open`: it is for trials",
+            });
+        }
+        Ok(())
+    }
+}

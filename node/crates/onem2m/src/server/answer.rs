@@ -1,0 +1,245 @@
+//! Answers with the response status codes of oneM2M, and their form in HTTP.
+
+use super::head::{RELEASE, REQUEST_ID};
+use banyan_codec::onem2m::verbatim;
+use banyan_edge_core::metrics::OneM2mOutcome;
+use banyan_http::{Response, handler::SentCallback};
+use banyan_model::{
+    Path, Refusal, ResponsePrimitive, StatusCode,
+    onem2m::{id::resource_id, types::TYPES},
+};
+use bytes::Bytes;
+use http::{HeaderMap, HeaderValue, StatusCode as HttpStatus, header};
+use serde_json::{Value as Json, json};
+
+/// Names in refusals of the cluster that no table gives a short name.
+const SHORT_NAMES: [(&str, &str); 7] = [
+    ("id", "rn"),
+    ("appId", "aei"),
+    ("members", "mid"),
+    ("accessRightID", "acpi"),
+    ("contact", "nu"),
+    ("contentType", "cnf"),
+    ("groupRequestIdentifier", "X-M2M-GID"),
+];
+
+/// A response status code, and the status of HTTP that goes with it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Code {
+    pub(super) number: u16,
+    http: HttpStatus,
+}
+
+impl Code {
+    pub(super) const ACCEPTED_TO_FETCH: Code = Code::new(1001, HttpStatus::ACCEPTED);
+    pub(super) const ACCEPTED_TO_NOTIFY: Code = Code::new(1002, HttpStatus::ACCEPTED);
+    pub(super) const OK: Code = Code::new(2000, HttpStatus::OK);
+    pub(super) const CREATED: Code = Code::new(2001, HttpStatus::CREATED);
+    pub(super) const DELETED: Code = Code::new(2002, HttpStatus::OK);
+    pub(super) const UPDATED: Code = Code::new(2004, HttpStatus::OK);
+    pub(super) const BAD_REQUEST: Code = Code::new(4000, HttpStatus::BAD_REQUEST);
+    pub(super) const RELEASE_NOT_SUPPORTED: Code = Code::new(4001, HttpStatus::NOT_IMPLEMENTED);
+    pub(super) const NOT_FOUND: Code = Code::new(4004, HttpStatus::NOT_FOUND);
+    pub(super) const NOT_ALLOWED: Code = Code::new(4005, HttpStatus::METHOD_NOT_ALLOWED);
+    pub(super) const TIMEOUT: Code = Code::new(4008, HttpStatus::GATEWAY_TIMEOUT);
+    pub(super) const UNSUPPORTED_MEDIA_TYPE: Code = Code::new(4015, HttpStatus::UNSUPPORTED_MEDIA_TYPE);
+    pub(super) const SUBSCRIBER_HAS_NO_PRIVILEGE: Code = Code::new(4101, HttpStatus::FORBIDDEN);
+    pub(super) const NO_PRIVILEGE: Code = Code::new(4103, HttpStatus::FORBIDDEN);
+    pub(super) const GROUP_REQUEST_EXISTS: Code = Code::new(4104, HttpStatus::CONFLICT);
+    pub(super) const CONFLICT: Code = Code::new(4105, HttpStatus::CONFLICT);
+    pub(super) const NOT_AUTHENTICATED: Code = Code::new(4106, HttpStatus::FORBIDDEN);
+    pub(super) const INVALID_CHILD_TYPE: Code = Code::new(4108, HttpStatus::FORBIDDEN);
+    pub(super) const NO_MEMBERS: Code = Code::new(4109, HttpStatus::FORBIDDEN);
+    pub(super) const MEMBER_TYPE_INCONSISTENT: Code = Code::new(4110, HttpStatus::BAD_REQUEST);
+    pub(super) const ALREADY_REGISTERED: Code = Code::new(4117, HttpStatus::FORBIDDEN);
+    pub(super) const INTERNAL_ERROR: Code = Code::new(5000, HttpStatus::INTERNAL_SERVER_ERROR);
+    pub(super) const NOT_IMPLEMENTED: Code = Code::new(5001, HttpStatus::NOT_IMPLEMENTED);
+    pub(super) const NOT_REACHABLE: Code = Code::new(5103, HttpStatus::NOT_FOUND);
+    pub(super) const NOT_SUBSCRIBABLE: Code = Code::new(5203, HttpStatus::FORBIDDEN);
+    pub(super) const VERIFICATION_FAILED: Code = Code::new(5204, HttpStatus::INTERNAL_SERVER_ERROR);
+    pub(super) const NOT_ACCEPTABLE: Code = Code::new(5207, HttpStatus::NOT_ACCEPTABLE);
+    pub(super) const MEMBERS_SILENT: Code = Code::new(5209, HttpStatus::INTERNAL_SERVER_ERROR);
+    pub(super) const TOO_MANY_MEMBERS: Code = Code::new(6010, HttpStatus::BAD_REQUEST);
+    /// oneM2M has no codes for these three. Balancers and libraries act on those of HTTP.
+    const BUSY: Code = Code::new(5000, HttpStatus::SERVICE_UNAVAILABLE);
+    const OVER_RATE: Code = Code::new(5000, HttpStatus::TOO_MANY_REQUESTS);
+    const TOO_LARGE: Code = Code::new(4000, HttpStatus::PAYLOAD_TOO_LARGE);
+
+    const fn new(number: u16, http: HttpStatus) -> Code {
+        Code { number, http }
+    }
+
+    pub(super) fn is_success(self) -> bool {
+        self.number < 4000
+    }
+}
+
+/// An answer. It is the error of most functions here, so what only some answers have is boxed.
+#[derive(Debug)]
+pub(super) struct Answer {
+    pub(super) code: Code,
+    pub(super) content: Json,
+    details: Option<Box<Details>>,
+}
+
+#[derive(Debug, Default)]
+struct Details {
+    /// The resource that it shows, or that was created.
+    resource: Option<Path>,
+    /// The offset at which a partial content goes on.
+    next_offset: Option<usize>,
+    retry_after_ms: Option<u32>,
+    on_sent: Option<SentCallback>,
+}
+
+impl Answer {
+    pub(super) fn new(code: Code, content: Json) -> Answer {
+        Answer { code, content, details: None }
+    }
+
+    pub(super) fn ok(content: Json) -> Answer {
+        Answer::new(Code::OK, content)
+    }
+
+    pub(super) fn refusal(code: Code, why: impl Into<String>) -> Answer {
+        Answer::new(code, json!({ "m2m:dbg": why.into() }))
+    }
+
+    /// Returns the refusal of a malformed request.
+    pub(super) fn wrong(why: impl Into<String>) -> Answer {
+        Answer::refusal(Code::BAD_REQUEST, why)
+    }
+
+    /// Returns the refusal of a request that may succeed in a moment.
+    pub(super) fn busy(why: &str) -> Answer {
+        Answer::refusal(Code::BUSY, why).with(|details| details.retry_after_ms = Some(1_000))
+    }
+
+    pub(super) fn over_rate(refusal: ResponsePrimitive) -> Answer {
+        Answer { code: Code::OVER_RATE, ..refusal.into() }
+    }
+
+    pub(super) fn about(self, resource: Path) -> Answer {
+        self.with(|details| details.resource = Some(resource))
+    }
+
+    pub(super) fn continued_at(self, offset: Option<usize>) -> Answer {
+        self.with(|details| details.next_offset = offset)
+    }
+
+    pub(super) fn confirmed_by(self, on_sent: Option<SentCallback>) -> Answer {
+        self.with(|details| details.on_sent = on_sent)
+    }
+
+    pub(super) fn with_code(self, code: Code) -> Answer {
+        Answer { code, ..self }
+    }
+
+    pub(super) fn resource(&self) -> Option<&Path> {
+        self.details.as_ref()?.resource.as_ref()
+    }
+
+    /// Returns the sentence of a refusal.
+    pub(super) fn reason(&self) -> &str {
+        self.content["m2m:dbg"].as_str().unwrap_or_default()
+    }
+
+    fn with(mut self, change: impl FnOnce(&mut Details)) -> Answer {
+        change(self.details.get_or_insert_default());
+        self
+    }
+
+    /// Returns the response to a request with these headers.
+    pub(super) fn into_response(self, request: &HeaderMap) -> Response {
+        let Answer { code, content, details } = self;
+        let Details { resource, next_offset, retry_after_ms, on_sent } =
+            details.map(|details| *details).unwrap_or_default();
+        let has_content = !content.is_null();
+        let mut response =
+            Response::new(if has_content { verbatim::to_text(&content).into() } else { Bytes::new() }.into());
+        *response.status_mut() = code.http;
+        let headers = response.headers_mut();
+        headers.insert("x-m2m-rsc", code.number.into());
+        headers.insert(
+            REQUEST_ID,
+            request.get(REQUEST_ID).cloned().unwrap_or_else(|| rand::random::<u32>().into()),
+        );
+        if let Some(release) = request.get(RELEASE) {
+            headers.insert(RELEASE, release.clone());
+        }
+        if has_content {
+            headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        }
+        if code == Code::NOT_ALLOWED {
+            headers.insert(header::ALLOW, HeaderValue::from_static("GET, HEAD, POST, PUT, DELETE"));
+        }
+        if let Some(offset) = next_offset {
+            headers.insert("x-m2m-cts", 1.into());
+            headers.insert("x-m2m-cto", offset.into());
+        }
+        if let Some(millis) = retry_after_ms {
+            headers.insert(header::RETRY_AFTER, millis.div_ceil(1_000).into());
+        }
+        let created = resource.as_ref().filter(|_| code == Code::CREATED);
+        if let Some(location) =
+            created.and_then(|path| HeaderValue::try_from(format!("/{}", resource_id(path))).ok())
+        {
+            headers.insert(header::CONTENT_LOCATION, location);
+        }
+        response.extensions_mut().insert(OneM2mOutcome { resource, code: code.number });
+        if let Some(on_sent) = on_sent {
+            response.body_mut().confirm(on_sent);
+        }
+        response
+    }
+}
+
+impl From<Refusal> for Answer {
+    fn from(refusal: Refusal) -> Answer {
+        ResponsePrimitive::from(refusal).into()
+    }
+}
+
+/// A refusal of the cluster, whatever the request was.
+impl From<ResponsePrimitive> for Answer {
+    fn from(ResponsePrimitive { status, info, retry_after_ms, .. }: ResponsePrimitive) -> Answer {
+        let (attribute, why) = info.split_once(": ").unwrap_or(("", &info));
+        let code = match (status, attribute) {
+            (StatusCode::BadRequest, "groupRequestIdentifier") => Code::GROUP_REQUEST_EXISTS,
+            (StatusCode::Forbidden, "members") => Code::TOO_MANY_MEMBERS,
+            (StatusCode::BadRequest | StatusCode::Forbidden | StatusCode::PayloadTooLarge, "content") => {
+                Code::NOT_ACCEPTABLE
+            }
+            (StatusCode::Conflict, "aei") => Code::ALREADY_REGISTERED,
+            (StatusCode::BadRequest | StatusCode::RequestingEntityMissing, _) => Code::BAD_REQUEST,
+            (StatusCode::NotFound | StatusCode::Deleted | StatusCode::Expired, _) => Code::NOT_FOUND,
+            (StatusCode::PermissionDenied | StatusCode::Forbidden, _) => Code::NO_PRIVILEGE,
+            (StatusCode::MethodNotAllowed, _) => Code::NOT_ALLOWED,
+            (StatusCode::RequestTimeout | StatusCode::GatewayTimeout, _) => Code::TIMEOUT,
+            (StatusCode::Conflict, _) => Code::CONFLICT,
+            (StatusCode::PayloadTooLarge, _) => Code::TOO_LARGE,
+            (StatusCode::NotImplemented, _) => Code::NOT_IMPLEMENTED,
+            (StatusCode::ServiceUnavailable, _) => Code::BUSY,
+            _ => Code::INTERNAL_ERROR,
+        };
+        let refusal = match short_name(attribute) {
+            Some(name) => Answer::refusal(code, format!("{name}: {why}")),
+            None if info.is_empty() => {
+                Answer::refusal(code, code.http.canonical_reason().unwrap_or_default())
+            }
+            None => Answer::refusal(code, info),
+        };
+        refusal.with(|details| details.retry_after_ms = retry_after_ms)
+    }
+}
+
+/// Returns the name that oneM2M has for a stored attribute.
+fn short_name(stored: &str) -> Option<&'static str> {
+    let attributes =
+        TYPES.iter().flat_map(|of| of.attributes).map(|attribute| (attribute.stored, attribute.name));
+    SHORT_NAMES
+        .into_iter()
+        .chain(attributes)
+        .find(|(long, _)| !long.is_empty() && *long == stored)
+        .map(|(_, short)| short)
+}

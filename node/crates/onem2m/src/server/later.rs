@@ -1,0 +1,177 @@
+//! Non-blocking requests (docs/standard/onem2m/procedures.md 7). They are the asynchronous requests of ETSI M2M
+//! (docs/decisions/0017), with a note from which any edge can write their result.
+
+use super::{
+    Call, Cse,
+    address::{Address, REQUEST},
+    answer::{Answer, Code},
+    head::Head,
+    notify::Notification,
+    originator::Originator,
+    parameters::{Operation, Parameters, ResponseType},
+};
+use banyan_edge_core::outbound::Delivery;
+use banyan_http::{Handler, identity::CredentialWatch};
+use banyan_model::{
+    Body, Entity, Method, RequestPrimitive, StatusCode,
+    onem2m::{event, types::number},
+    onem2m_request::Purpose,
+    primitive::Correlation,
+};
+use banyan_proto::{convert, v1::OneM2mResult};
+use bytes::Bytes;
+use futures_util::future::{join_all, try_join_all};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value as Json, json};
+use std::sync::Arc;
+
+/// Maximum number of targets of a result.
+const TARGETS_MAX: usize = 8;
+/// Values of `rs`.
+const COMPLETED: u8 = 1;
+const FAILED: u8 = 2;
+const PENDING: u8 = 3;
+
+/// The record that is stored with a request. No field may be renamed.
+#[derive(Serialize, Deserialize)]
+struct Note {
+    head: Head,
+    entity: String,
+    /// URLs and applications that get the result.
+    targets: Vec<String>,
+}
+
+impl Call {
+    /// Refuses to defer a request that is more than one request to the cluster.
+    pub(super) fn refuse_non_blocking(&self) -> Result<(), Answer> {
+        if self.parameters.response_type == ResponseType::Blocking {
+            return Ok(());
+        }
+        Err(Answer::refusal(
+            Code::NOT_IMPLEMENTED,
+            "rt: a NOTIFY, rcn 4, 5 and 8, and a DELETE with content are blocking",
+        ))
+    }
+
+    /// Has the cluster store a request, and carry it out afterwards.
+    pub(super) async fn defer(
+        &self,
+        address: &Address,
+        mut request: RequestPrimitive,
+    ) -> Result<Answer, Answer> {
+        let is_notified = self.parameters.response_type == ResponseType::Notified;
+        let targets = if is_notified { self.result_targets().await? } else { Vec::new() };
+        let id = format!("{:032x}", rand::random::<u128>());
+        request.correlation = Some(Correlation { id: id.clone(), contact: targets.first().cloned() });
+        let note =
+            Note { head: self.parameters.head.clone(), entity: self.originator.entity.0.clone(), targets };
+        if let Some(onem2m) = &mut request.onem2m {
+            onem2m.note = serde_json::to_vec(&note)
+                .map_err(|error| Answer::refusal(Code::INTERNAL_ERROR, error.to_string()))?
+                .into();
+        }
+        let response = self.cse.send(address, request).await;
+        // A repetition of the request within the cluster may find its result already.
+        if !matches!(response.status, StatusCode::Accepted | StatusCode::Ok | StatusCode::Created) {
+            return Err(self.refusal(response));
+        }
+        let code = if is_notified { Code::ACCEPTED_TO_NOTIFY } else { Code::ACCEPTED_TO_FETCH };
+        Ok(Answer::new(code, json!({ "m2m:uri": format!("{REQUEST}{id}") })))
+    }
+
+    /// Returns the request resource with a correlationID. Only its originator finds it.
+    pub(super) async fn state_of_request(&self, id: &str) -> Result<Answer, Answer> {
+        if self.parameters.head.operation != Operation::Retrieve {
+            return Err(Answer::refusal(
+                Code::NOT_ALLOWED,
+                "a request is only read; it goes when its time is over",
+            ));
+        }
+        let correlation = Some(Correlation { id: id.to_owned(), contact: None });
+        let state = self
+            .cse
+            .forwarder
+            .handle(RequestPrimitive { correlation, ..self.request(Method::Retrieve, Purpose::Result) })
+            .await;
+        let Some(at) = state.last_modified.filter(|_| state.status == StatusCode::Ok) else {
+            return Err(self.refusal(state));
+        };
+        let failure = |why| Answer::refusal(Code::INTERNAL_ERROR, why);
+        let (call, _) = self.cse.noted(state.info.as_bytes()).map_err(failure)?;
+        let (head, name, time) = (&call.parameters.head, format!("{REQUEST}{id}"), self.dialect().time(at));
+        let mut resource = json!({
+            "rn": name, "ri": name, "pi": self.cse.names.id, "ty": number::REQUEST, "ct": time, "lt": time,
+            "op": head.operation as u8, "tg": head.to, "org": head.from, "rid": head.request_id.as_deref().unwrap_or_default(),
+            "mi": { "rvi": head.release.as_deref().unwrap_or("2a") }, "rs": PENDING,
+        });
+        let answer = match state.body {
+            Body::Raw { bytes, .. } => {
+                let answer = call.stored_result(bytes).await.map_err(failure)?;
+                resource["rs"] = if answer.code.is_success() { COMPLETED } else { FAILED }.into();
+                answer
+            }
+            _ => Answer::new(Code::ACCEPTED_TO_FETCH, Json::Null),
+        };
+        resource["ors"] = call.primitive(answer, &format!("/{}", self.cse.names.id));
+        Ok(Answer::ok(json!({ "m2m:req": resource })))
+    }
+
+    async fn result_targets(&self) -> Result<Vec<String>, Answer> {
+        let named = &self.parameters.head.result_targets;
+        if named.len() > TARGETS_MAX {
+            return Err(Answer::wrong(format!("X-M2M-RTU: has more than {TARGETS_MAX} targets")));
+        }
+        let named = if named.is_empty() { std::slice::from_ref(&self.originator.id) } else { named };
+        let targets = try_join_all(named.iter().map(|target| self.target("X-M2M-RTU", target))).await?;
+        if targets.iter().all(|target| event::is_served(target)) {
+            Ok(targets)
+        } else {
+            Err(Answer::refusal(
+                Code::NOT_IMPLEMENTED,
+                "X-M2M-RTU: notifications are JSON over HTTP or coap://",
+            ))
+        }
+    }
+
+    async fn stored_result(&self, encoded: Bytes) -> Result<Answer, String> {
+        let response = convert::response_from_bytes(encoded).map_err(|error| error.to_string())?;
+        Ok(self.result(response).await.unwrap_or_else(|refusal| refusal))
+    }
+}
+
+impl Cse {
+    /// Sends the result of a request to all of its targets; it counts as delivered when all have taken it.
+    pub(super) async fn send_result(
+        self: &Arc<Cse>,
+        result: &OneM2mResult,
+        notification: Notification,
+    ) -> Result<Delivery, String> {
+        let (call, targets) = self.noted(&result.note)?;
+        let primitive =
+            call.primitive(call.stored_result(result.answer.clone()).await?, &format!("/{}", self.names.id));
+        let notification = notification.with(json!({ "m2m:rsp": primitive }), call.parameters.is_old);
+        let deliveries = targets.iter().map(|target| {
+            self.deliver(target, call.request(Method::Retrieve, Purpose::Contact), &notification)
+        });
+        let deliveries = join_all(deliveries).await;
+        deliveries
+            .into_iter()
+            .min_by_key(|delivery| delivery.label == "confirmed")
+            .ok_or_else(|| "it has no target".to_owned())
+    }
+
+    /// Returns the request that a note tells of, and the targets of its result.
+    fn noted(self: &Arc<Cse>, note: &[u8]) -> Result<(Call, Vec<String>), String> {
+        let Note { head, entity, targets } =
+            serde_json::from_slice(note).map_err(|error| error.to_string())?;
+        let originator = Originator {
+            entity: Entity(entity),
+            id: head.from.clone(),
+            source: None,
+            application: None,
+            credential: CredentialWatch::default(),
+        };
+        let parameters = Parameters::new(head).map_err(|refusal| refusal.reason().to_owned())?;
+        Ok((Call { cse: Arc::clone(self), parameters, originator, body: Bytes::new() }, targets))
+    }
+}

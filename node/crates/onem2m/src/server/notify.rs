@@ -1,0 +1,294 @@
+//! Notifications to URLs and applications: events, verifications, and what a client sends (docs/standard/onem2m/procedures.md 4).
+
+use super::{
+    Call, Cse,
+    address::Address,
+    answer::{Answer, Code},
+    head::{self, ORIGINATOR, RELEASE, REQUEST_ID},
+    parameters::Operation,
+};
+use banyan_codec::{Format, NotifyContent, notify_body, onem2m::verbatim};
+use banyan_edge_core::outbound::{Delivery, Outbound, post};
+use banyan_http::Handler;
+use banyan_model::{
+    Body, Entity, Method, Path, Representation, RequestPrimitive, ResourceType, StatusCode, channel,
+    onem2m::{
+        address::{id_of, is_fan_out_point},
+        event::{self, Event},
+        extra, id,
+        types::Type,
+    },
+    onem2m_request::Purpose,
+};
+use banyan_proto::v1::{self, DeliveryJob, EdgeAbility, delivery_job::What};
+use banyan_trace::Trace;
+use futures_util::future::{BoxFuture, try_join_all};
+use http::{Request, StatusCode as HttpStatus, Uri, header};
+use serde_json::{Value as Json, json};
+use std::{sync::Arc, time::Duration};
+use tokio::time::Instant;
+
+/// Time that a target has to answer a verification. A device with one thread needs more than its own limit of 5 s.
+const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+
+/// A notification on its way.
+pub(super) struct Notification {
+    /// The number of its job, if it has one.
+    job: u64,
+    from: String,
+    content: Json,
+    is_old: bool,
+    /// `nec`
+    category: Option<i64>,
+    trace: Option<Trace>,
+    deadline: Instant,
+}
+
+/// Does the jobs that nodes have for oneM2M.
+pub(crate) struct Notifier(pub(super) Arc<Cse>);
+
+impl Outbound for Notifier {
+    fn ability(&self) -> EdgeAbility {
+        EdgeAbility::Onem2m
+    }
+
+    fn deliver<'a>(&'a self, job: &'a DeliveryJob, limit: Duration) -> BoxFuture<'a, Delivery> {
+        Box::pin(async move {
+            let notification = Notification {
+                job: job.job,
+                trace: job.traceparent.parse().ok(),
+                ..self.0.notification(limit)
+            };
+            let delivery = match &job.what {
+                Some(What::Events(events)) => self.0.send_events(events, notification).await,
+                Some(What::Result(result)) => self.0.send_result(result, notification).await,
+                _ => Err("it is no notification of oneM2M".to_owned()),
+            };
+            delivery.unwrap_or_else(|why| {
+                Delivery::failed(job.job, format!("unreadable job: {why}"), "undeliverable")
+            })
+        })
+    }
+}
+
+impl Notification {
+    pub(super) fn with(self, content: Json, is_old: bool) -> Notification {
+        Notification { content, is_old, ..self }
+    }
+
+    fn release(&self) -> &'static str {
+        if self.is_old { "2a" } else { "3" }
+    }
+}
+
+impl Cse {
+    /// Returns a notification of this CSE that has no content yet.
+    fn notification(&self, limit: Duration) -> Notification {
+        let from = format!("/{}", self.names.id);
+        let deadline = Instant::now() + limit;
+        Notification {
+            job: 0,
+            from,
+            content: Json::Null,
+            is_old: false,
+            category: None,
+            trace: banyan_trace::current(),
+            deadline,
+        }
+    }
+
+    async fn send_events(&self, job: &v1::Events, notification: Notification) -> Result<Delivery, String> {
+        let events: Result<Vec<Event>, _> = job.events.iter().cloned().map(Event::try_from).collect();
+        let events = events.map_err(|error| error.to_string())?;
+        let Event { subscription, subscriber, target, .. } = events.first().ok_or("it has no event")?;
+        let is_old = extra::is_set(subscription, extra::IS_OLD);
+        let content = self.dialect(is_old).verbatim_notification(&events, job.is_batch);
+        let notification =
+            Notification { category: subscription.long("nec"), ..notification.with(content, is_old) };
+        let contact = RequestPrimitive {
+            requesting_entity: Entity(subscriber.clone()),
+            ..self.question(Purpose::Contact)
+        };
+        Ok(self.deliver(target, contact, &notification).await)
+    }
+
+    /// Sends a notification to a URL or an application. `contact` asks for the ways to an application, in the name of the entity
+    /// that has to be allowed to notify it.
+    pub(super) async fn deliver(
+        &self,
+        target: &str,
+        contact: RequestPrimitive,
+        notification: &Notification,
+    ) -> Delivery {
+        let Some(application) = self.scl.local_path(target).filter(|_| target.starts_with('/')) else {
+            return self.post(target, &[], notification).await;
+        };
+        let response = self.send(&application.clone().into(), contact).await;
+        let unreached = |why: String| Delivery::failed(notification.job, why, "unanswered");
+        let ways = match (response.body, response.status) {
+            (Body::Representation(ways), _) => ways,
+            (_, StatusCode::PermissionDenied) => {
+                return Delivery::answered(notification.job, HttpStatus::FORBIDDEN);
+            }
+            (_, StatusCode::NotFound) => return Delivery::answered(notification.job, HttpStatus::NOT_FOUND),
+            _ => return unreached(response.info),
+        };
+        let points = extra::texts(&ways, "poa").iter().map(String::as_str);
+        let points: Vec<String> = points
+            .chain(ways.text("aPoC").filter(|_| ways.get("poa").is_none()))
+            .filter(|url| url.contains("://") && event::is_served(url) && url.parse::<Uri>().is_ok())
+            .map(str::to_owned)
+            .collect();
+        let is_reachable = extra::is_set(&ways, "rr") && !points.is_empty();
+        if let Some(channel) = ways
+            .text(extra::CHANNEL)
+            .and_then(|channel| self.scl.local_path(channel))
+            .filter(|_| !is_reachable)
+        {
+            return self.enqueue(&channel, &id::resource_id(&application), notification).await;
+        }
+        match points.split_first() {
+            Some((first, others)) => self.post(first, others, notification).await,
+            None => unreached(format!(
+                "{} has no poa with HTTP or coap://, and no pollingChannel",
+                id::resource_id(&application)
+            )),
+        }
+    }
+
+    async fn post(&self, url: &str, alternatives: &[String], notification: &Notification) -> Delivery {
+        let limit = notification.deadline.saturating_duration_since(Instant::now());
+        let mut request = Request::post(url)
+            .header(header::CONTENT_TYPE, "application/json")
+            .header(header::VIA, head::via(&self.names))
+            .header(ORIGINATOR, &notification.from)
+            .header(REQUEST_ID, head::notification_id(&self.names))
+            .header(RELEASE, notification.release());
+        if let Some(category) = notification.category {
+            request = request.header("x-m2m-ec", category);
+        }
+        match request.body(verbatim::to_text(&notification.content).into()) {
+            Ok(request) => {
+                post(&self.contacts, notification.job, request, alternatives, notification.trace, limit).await
+            }
+            Err(error) => Delivery::failed(notification.job, error.to_string(), "undeliverable"),
+        }
+    }
+
+    /// Puts a notification into a polling channel, as the request that its application will get.
+    async fn enqueue(&self, channel: &Path, to: &str, notification: &Notification) -> Delivery {
+        let Notification { job, from, content, .. } = notification;
+        let (operation, request_id) = (Operation::Notify as u8, rand::random::<u64>().to_string());
+        let primitive = json!({ "m2m:rqp": { "op": operation, "fr": from, "to": to, "rqi": request_id, "rvi": notification.release(), "pc": content } });
+        let document = NotifyContent::Document(verbatim::to_text(&primitive).into());
+        let request = RequestPrimitive {
+            body: Body::Message(notify_body(
+                Format::Json,
+                StatusCode::Ok,
+                document,
+                &self.scl.address(channel),
+            )),
+            ..RequestPrimitive::new(
+                Method::Notify,
+                channel.child(channel::CONTACT),
+                Entity(self.scl.base.clone()),
+            )
+        };
+        let response = self.forwarder.handle(request).await;
+        match response.status {
+            StatusCode::Ok => Delivery::answered(*job, HttpStatus::OK),
+            _ => Delivery::failed(
+                *job,
+                format!("the pollingChannel takes nothing now: {}", response.info),
+                "unanswered",
+            ),
+        }
+    }
+}
+
+impl Call {
+    /// Asks the targets of a new or changed subscription whether they are there. Any answer counts; only silence refuses.
+    pub(super) async fn verify(
+        &self,
+        method: Method,
+        address: &Address,
+        subscription: &Representation,
+    ) -> Result<(), Answer> {
+        // Nobody is called for an unauthorized client.
+        let location = self.authorize(method, address, subscription).await?;
+        let group = location.path.parent().filter(|_| is_fan_out_point(&location.path));
+        let path = match (subscription.text("id").map(|name| id_of("subscriptions", name)), group) {
+            (Some(id), Some(group)) => group.child("subscriptions").child(id),
+            (Some(id), None) => location.path.child(id),
+            (None, group) => group.unwrap_or(location.path),
+        };
+        let content =
+            self.dialect().verification(&path, location.view.text(extra::ROOT_NAME), &self.originator.id);
+        let notification = &self.cse.notification(ANSWER_WITHIN).with(content, self.parameters.is_old);
+        let others = event::targets(subscription, extra::TARGETS)
+            .filter(|target| id::originator(&self.cse.scl, target) != self.originator.id);
+        let verifications = others.map(|target| async move {
+            let result = self
+                .cse
+                .deliver(target, self.request(Method::Retrieve, Purpose::Contact), notification)
+                .await
+                .result;
+            let name = id::originator(&self.cse.scl, target);
+            match result.http_status {
+                0 => Err(Answer::refusal(
+                    Code::VERIFICATION_FAILED,
+                    format!("nu: {name} did not answer the verification: {}", result.transport_error),
+                )),
+                403 if target.starts_with('/') => Err(Answer::refusal(
+                    Code::SUBSCRIBER_HAS_NO_PRIVILEGE,
+                    format!("nu: {} may not notify {name}", self.originator.id),
+                )),
+                _ => Ok(()),
+            }
+        });
+        try_join_all(verifications.collect::<Vec<_>>()).await.map(drop)
+    }
+
+    /// Passes a NOTIFY on to the application that it is for.
+    pub(super) async fn notify(&self, address: &Address) -> Result<Answer, Answer> {
+        self.refuse_non_blocking()?;
+        let location = self.locate(address).await?;
+        let content: Json = serde_json::from_slice(&self.body)
+            .map_err(|error| Answer::wrong(format!("body: is no JSON: {error}")))?;
+        let mut names =
+            content.as_object().into_iter().flatten().filter_map(|(name, _)| name.strip_prefix("m2m:"));
+        let is_resource = names.any(|name| Type::named(name).is_some());
+        if location.view.resource_type != ResourceType::Application || is_resource {
+            return Err(Answer::wrong(
+                "Content-Type: has no ty, and this is no notification to an AE; application/json;ty=3 creates a container",
+            ));
+        }
+        let content = verbatim::wrap(&self.body).ok_or_else(|| Answer::wrong("body: is not valid JSON"))?;
+        let _permit = self
+            .cse
+            .calling
+            .try_acquire()
+            .map_err(|_| Answer::busy("too many notifications are being passed on"))?;
+        let notification =
+            Notification { from: self.originator.id.clone(), ..self.cse.notification(ANSWER_WITHIN) };
+        let (target, contact) =
+            (self.cse.scl.address(&location.path), self.request(Method::Retrieve, Purpose::Contact));
+        let result = self
+            .cse
+            .deliver(&target, contact, &notification.with(content, self.parameters.is_old))
+            .await
+            .result;
+        match result.http_status {
+            200..=299 => Ok(Answer::ok(Json::Null)),
+            403 => Err(Answer::refusal(
+                Code::NO_PRIVILEGE,
+                format!("{} may not notify this AE", self.originator.id),
+            )),
+            0 => Err(Answer::refusal(Code::NOT_REACHABLE, result.transport_error)),
+            status => Err(Answer::refusal(
+                Code::NOT_REACHABLE,
+                format!("the AE has answered with the status {status} of HTTP"),
+            )),
+        }
+    }
+}

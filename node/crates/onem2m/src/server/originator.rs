@@ -1,0 +1,130 @@
+//! The originator of a request, and the AE-ID of a registration (docs/standard/onem2m/procedures.md 2). The checks are those of ETSI
+//! M2M: `X-M2M-Origin` has to agree with what the connection has proved, exactly as `From`.
+
+use super::{
+    Cse,
+    address::Address,
+    answer::{Answer, Code},
+    parameters::Parameters,
+};
+use banyan_edge_core::inbound::EdgeBinding;
+use banyan_http::identity::{Claims, CredentialWatch, Field};
+use banyan_model::{
+    Entity, Path, StatusCode,
+    onem2m::{id, types::number},
+};
+use banyan_net::Peer;
+use base64::{Engine, prelude::BASE64_STANDARD};
+use http::request::Parts;
+use std::net::IpAddr;
+
+/// The administrator, as clients of an older server name it. Only open mode believes it.
+const OLD_ADMINISTRATOR: &str = "admin:admin";
+
+pub(super) struct Originator {
+    /// The entity whose rights count.
+    pub(super) entity: Entity,
+    /// The id by which oneM2M knows it.
+    pub(super) id: String,
+    pub(super) source: Option<IpAddr>,
+    /// For a registration: the id of the new application.
+    pub(super) application: Option<String>,
+    /// For a poll, which may outlast the credential.
+    pub(super) credential: CredentialWatch,
+}
+
+impl Cse {
+    pub(super) async fn originator(
+        &self,
+        binding: &EdgeBinding,
+        parts: &Parts,
+        peer: &Peer,
+        parameters: &Parameters,
+        address: &Address,
+    ) -> Result<Originator, Answer> {
+        let origin = id::without_provider(&self.provider, &parameters.head.from);
+        let is_registration = parameters.head.number == Some(number::AE);
+        let has_password = has_password(origin);
+        let wants_id = is_registration && ["", "C", "S"].contains(&origin);
+        let claimed = match origin {
+            "" if !is_registration => {
+                return Err(Answer::wrong("X-M2M-Origin: missing; send the AE-ID of your application"));
+            }
+            _ if origin.starts_with("//") => {
+                let why = format!(
+                    "X-M2M-Origin: is not an AE or CSE of this provider, //{} (setting onem2m.provider)",
+                    self.provider
+                );
+                return Err(Answer::refusal(Code::NO_PRIVILEGE, why));
+            }
+            OLD_ADMINISTRATOR if !self.demands_proof => Some(Entity(self.scl.base.clone())),
+            _ if has_password || wants_id && self.demands_proof => None,
+            _ if wants_id => id::entity(&self.scl, &self.names, &made_id(origin)),
+            _ => Some(
+                id::entity(&self.scl, &self.names, origin)
+                    .ok_or_else(|| Answer::wrong("X-M2M-Origin: is no AE-ID and no CSE-ID"))?,
+            ),
+        };
+        let basic = has_password.then(|| format!("Basic {}", BASE64_STANDARD.encode(origin)));
+        let mut claims = Claims::from(&parts.headers);
+        claims.from = claimed.as_ref().map_or(Field::Absent, |entity| Field::Text(&entity.0));
+        claims.authorization = basic.as_deref().map_or(claims.authorization, Field::Text);
+        let entity =
+            binding.requesting_entity(peer, &claims).await.map_err(|refusal| match refusal.status {
+                StatusCode::PermissionDenied
+                | StatusCode::Forbidden
+                | StatusCode::RequestingEntityMissing => {
+                    Answer::refusal(Code::NOT_AUTHENTICATED, refusal.info.replace("From: ", "X-M2M-Origin: "))
+                }
+                _ => refusal.into(),
+            })?;
+        let is_claimed = claimed.is_some();
+        let application =
+            is_registration.then(|| self.new_application(&entity, is_claimed, parameters)).transpose()?;
+        let credential = address.polling_channel().map(|_| binding.watch_credential(peer, &claims, &entity));
+        Ok(Originator {
+            credential: credential.unwrap_or_default(),
+            id: id::originator(&self.scl, &entity.0),
+            entity: if self.is_without_rights { Entity(self.scl.base.clone()) } else { entity },
+            source: Some(peer.address.ip()),
+            application,
+        })
+    }
+
+    /// Returns the id of the application that an entity registers. `is_claimed`: the origin has named the entity.
+    fn new_application(
+        &self,
+        entity: &Entity,
+        is_claimed: bool,
+        parameters: &Parameters,
+    ) -> Result<String, Answer> {
+        let origin = parameters.head.from.as_str();
+        match self.scl.local_path(&entity.0).as_ref().map(Path::segments) {
+            Some([]) => Ok(made_id(origin)),
+            // Such a client creates many, and never learns their ids.
+            _ if has_password(origin) && !self.demands_proof => Ok(made_id(origin)),
+            Some([collection, own]) if collection == "applications" => {
+                // Old clients go on with the origin that they have, whatever AE-ID they get.
+                let is_tolerated = parameters.is_old && !origin.contains(&id::ae_id(own));
+                if is_claimed && id::ae_id(own) != *own && !is_tolerated {
+                    let why = "X-M2M-Origin: an AE-ID begins with C or S, but not with Cetsi-, and has only letters, digits and - . _";
+                    return Err(Answer::wrong(why));
+                }
+                Ok(own.clone())
+            }
+            _ => Err(Answer::refusal(
+                Code::NO_PRIVILEGE,
+                "X-M2M-Origin: an application registers itself, with its AE-ID",
+            )),
+        }
+    }
+}
+
+/// Returns true for an origin of the form `user:password`.
+fn has_password(origin: &str) -> bool {
+    origin.contains(':') && !origin.starts_with('/') && !origin.contains("://")
+}
+
+fn made_id(origin: &str) -> String {
+    format!("{}{:016x}", if origin == "S" { 'S' } else { 'C' }, banyan_client::number_for_name())
+}
