@@ -23,9 +23,9 @@ mod poller;
 
 pub use banyan_program::backoff;
 
-use crate::{clock, request::Desk};
 use backoff::Backoff;
 use banyan_http::Uplink;
+use banyan_member::{clock, request::Desk};
 use banyan_model::Timestamp;
 use nscl::Nscl;
 use registration::{NextAction, Outcome, Registration};

@@ -1,6 +1,7 @@
-//! Composition roots: the only modules that know all others and put them together.
+//! The roles in which the program `banyan` runs, each of which assembles its parts.
 
 pub mod demo;
 pub mod dev;
 pub mod gateway;
-pub mod node;
+
+pub use banyan_member::node;

@@ -12,86 +12,40 @@ use std::{
 
 /// Folder of each crate, with the crates of this workspace that it may use (`cluster-tests` may use all; no crate may
 /// use it).
-const CRATES: &[(&str, &[&str])] = &[
-    ("node/crates/model", &[]),
-    ("node/crates/metrics", &[]),
-    ("node/crates/program", &[]),
-    ("node/crates/storage", &["metrics"]),
-    ("proto", &["model"]),
-    ("node/crates/trace", &["model"]),
-    ("node/crates/codec", &["model"]),
-    ("node/crates/binding", &["coap", "http", "mqtt", "net"]),
-    ("node/crates/client", &["model", "proto", "metrics", "program", "trace"]),
-    ("node/crates/management", &[]),
+const CRATES: &[(&str, &str)] = &[
+    ("node/crates/model", ""),
+    ("node/crates/metrics", ""),
+    ("node/crates/program", ""),
+    ("node/crates/management", ""),
+    ("node/crates/storage", "metrics"),
+    ("proto", "model"),
+    ("node/crates/trace", "model"),
+    ("node/crates/codec", "model"),
+    ("node/crates/backup", "model"),
+    ("node/crates/client", "model proto metrics program trace"),
     // Of the model only the ids of nodes.
-    ("node/crates/raft", &["storage", "proto", "model"]),
-    ("node/crates/console", &["http", "net", "client", "model", "program", "proto"]),
+    ("node/crates/raft", "storage proto model"),
+    ("node/crates/net", "metrics model"),
+    ("node/crates/http", "net codec model program"),
+    ("node/crates/console", "http net client model program proto"),
+    ("node/crates/ctl", "http net backup client model program proto"),
+    ("node/crates/data", "http net codec model program"),
+    // It uses nothing of the edge.
+    ("node/crates/member", "http net raft storage backup client codec metrics model program proto trace"),
+    ("node/crates/edge-core", "http net console client codec management metrics model program proto trace"),
+    // Protocols do not know each other, except that LwM2M runs over CoAP.
+    ("node/crates/mqtt", "edge-core http net client codec metrics model program proto"),
+    ("node/crates/coap", "edge-core http net client management metrics model program proto"),
+    ("node/crates/onem2m", "edge-core http net client codec metrics model program proto trace"),
+    ("node/crates/devices", "coap edge-core http net client management metrics model program proto"),
     (
         "node/crates/edge",
-        &[
-            "client",
-            "coap",
-            "codec",
-            "console",
-            "devices",
-            "edge-core",
-            "http",
-            "management",
-            "metrics",
-            "model",
-            "mqtt",
-            "net",
-            "onem2m",
-            "program",
-            "trace",
-        ],
+        "mqtt coap onem2m devices edge-core http net console client codec management metrics model program trace",
     ),
-    ("node/crates/net", &["metrics", "model"]),
-    ("node/crates/http", &["codec", "model", "net", "program"]),
-    (
-        "node/crates/edge-core",
-        &[
-            "client",
-            "codec",
-            "console",
-            "http",
-            "management",
-            "metrics",
-            "model",
-            "net",
-            "program",
-            "proto",
-            "trace",
-        ],
-    ),
-    (
-        "node/crates/mqtt",
-        &["client", "codec", "edge-core", "http", "metrics", "model", "net", "program", "proto"],
-    ),
-    (
-        "node/crates/coap",
-        &["client", "edge-core", "http", "management", "metrics", "model", "net", "program", "proto"],
-    ),
-    (
-        "node/crates/onem2m",
-        &["client", "codec", "edge-core", "http", "metrics", "model", "net", "program", "proto", "trace"],
-    ),
-    (
-        "node/crates/devices",
-        &["client", "coap", "edge-core", "http", "management", "metrics", "model", "net", "program", "proto"],
-    ),
-    ("node/crates/backup", &["model"]),
-    // Only for tests: no crate may have it in its `[dependencies]`.
-    ("node/crates/test-certificates", &[]),
-    ("node/crates/ctl", &["backup", "http", "net", "client", "model", "program", "proto"]),
-    ("node/crates/data", &["http", "net", "codec", "model", "program"]),
-    (
-        "node",
-        &[
-            "backup", "client", "coap", "codec", "ctl", "data", "edge", "http", "metrics", "model", "net",
-            "program", "proto", "raft", "storage", "trace",
-        ],
-    ),
+    ("node", "member edge ctl data coap http net client codec metrics model program proto storage trace"),
+    // No crate may have these two in its `[dependencies]`.
+    ("node/crates/binding", "coap mqtt http net"),
+    ("node/crates/testkit", ""),
 ];
 
 /// Restricted third-party libraries, with the folders of the crates that may use them.
@@ -99,7 +53,7 @@ const FOREIGN: &[(&str, &[&str])] = &[
     ("sled", &["node/crates/storage"]),
     ("raft-engine", &["node/crates/storage"]),
     ("openraft", &["node/crates/raft"]),
-    ("ractor", &["node"]),
+    ("ractor", &["node/crates/member"]),
     ("opentelemetry", &["node/crates/trace"]),
     ("opentelemetry-otlp", &["node/crates/trace"]),
     ("opentelemetry_sdk", &["node/crates/trace"]),
@@ -114,7 +68,7 @@ const FOREIGN: &[(&str, &[&str])] = &[
     ("tokio-openssl", &["node/crates/net"]),
     ("rmqtt-codec", &["node/crates/mqtt"]),
     ("ppp", &["node/crates/net"]),
-    ("tracing-subscriber", &["node", "node/crates/program"]),
+    ("tracing-subscriber", &["node/crates/member", "node/crates/program"]),
     ("rustix", &["node/crates/program", "node/crates/storage"]),
     (
         "tokio",
@@ -128,13 +82,12 @@ const FOREIGN: &[(&str, &[&str])] = &[
             "node/crates/program",
             "node/crates/net",
             "node/crates/http",
-            "node/crates/net",
-            "node/crates/http",
             "node/crates/edge-core",
             "node/crates/mqtt",
             "node/crates/coap",
             "node/crates/onem2m",
             "node/crates/devices",
+            "node/crates/member",
             "node/crates/raft",
             "node/crates/binding",
             "node/crates/client",
@@ -146,23 +99,12 @@ const FOREIGN: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// Top-level modules of the node, each with the modules that it may use. All may use `config`, `clock`, `task` and
+/// Top-level modules of `member` and of the program, each with the modules that it may use. All may use `config`, `clock`, `task` and
 /// `telemetry`.
 const ROOMS: &[(&str, &[&str])] = &[
     (
         "config",
-        &[
-            "subtree",
-            "directory",
-            "security",
-            "request",
-            "delivery",
-            "gateway",
-            "rpc",
-            "admin",
-            "handover",
-            "roles",
-        ],
+        &["subtree", "directory", "security", "request", "delivery", "gateway", "rpc", "admin", "handover"],
     ),
     ("clock", &[]),
     ("task", &[]),
@@ -173,25 +115,15 @@ const ROOMS: &[(&str, &[&str])] = &[
     ("request", &["subtree", "directory", "security"]),
     ("delivery", &["subtree", "request"]),
     ("devices", &["subtree", "request", "delivery"]),
-    ("gateway", &["request"]),
+    ("gateway", &[]),
     ("rpc", &["request", "directory", "delivery"]),
     ("admin", &[]),
     ("manual", &[]),
     ("handover", &["security"]),
+    ("roles", &["gateway"]),
     (
-        "roles",
-        &[
-            "subtree",
-            "directory",
-            "security",
-            "request",
-            "delivery",
-            "devices",
-            "gateway",
-            "rpc",
-            "admin",
-            "handover",
-        ],
+        "node",
+        &["subtree", "directory", "security", "request", "delivery", "devices", "rpc", "admin", "handover"],
     ),
     // Aliases for the names of release 0.1.0 (decision 50).
     ("renamed", &["config", "subtree", "directory", "request", "delivery", "gateway", "roles"]),
@@ -200,8 +132,8 @@ const ROOMS: &[(&str, &[&str])] = &[
 /// Path prefixes that only some of the node's modules may use in their sources.
 const NAMES: &[(&str, &[&str])] = &[
     ("ractor::", &["subtree"]),
-    ("tonic::transport::Server", &["rpc", "roles"]),
-    ("clap::", &["config", "main", "manual", "roles"]),
+    ("tonic::transport::Server", &["rpc", "node"]),
+    ("clap::", &["config", "main", "manual", "node", "roles"]),
     ("tracing_subscriber::", &["telemetry"]),
     ("banyan_edge::", &["main", "roles", "config"]),
     ("banyan_ctl::", &["main", "roles"]),
@@ -243,7 +175,7 @@ fn crates_depend_only_on_what_the_house_allows() {
     for (folder, allowed) in CRATES {
         for name in dependencies(folder) {
             let Some(ours) = name.strip_prefix("banyan-") else { continue };
-            if !allowed.contains(&ours) {
+            if !allowed.split(' ').any(|name| name == ours) {
                 wrong.push(format!("{folder} must not depend on {name}"));
             }
         }
@@ -317,9 +249,12 @@ fn walk(folder: &Path, into: &mut Vec<PathBuf>) {
     }
 }
 
-/// Returns every source file of the node: its top-level module, its path and its text.
+/// Returns every source file of `member` and of the program: its top-level module, its path and its text.
 fn sources() -> Vec<(String, PathBuf, String)> {
-    let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    ["node/src", "node/crates/member/src"].into_iter().flat_map(|src| sources_in(root().join(src))).collect()
+}
+
+fn sources_in(src: PathBuf) -> Vec<(String, PathBuf, String)> {
     let mut files = Vec::new();
     walk(&src, &mut files);
     files

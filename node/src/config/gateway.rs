@@ -22,13 +22,13 @@
 
 pub use crate::renamed::config::gateway::*;
 
-use super::{ConfigError, PolicySettings, Storage, setting_error};
 use crate::gateway::{
     self, Reach,
     bootstrapped::Msbf,
     connection::RootKey,
     root_key::{self, RootKeyError},
 };
+use banyan_member::config::{ConfigError, PolicySettings, Storage, setting_error};
 use banyan_model::{Uri, security::M2mNodeId, uri::is_http_origin};
 use banyan_net::tls::{self, KeyFiles};
 use banyan_program::{
@@ -388,7 +388,7 @@ impl Config {
 
     /// Returns the settings of the embedded node, with one replica and for this process only. `rpc`: address of the
     /// node; `dia`: address of the edge.
-    pub fn node(&self, rpc: SocketAddr, dia: SocketAddr) -> super::Config {
+    pub fn node(&self, rpc: SocketAddr, dia: SocketAddr) -> banyan_member::config::Config {
         let mut authorities: Vec<String> =
             Uri::parse(&self.public_uri).map(|uri| uri.authority.to_owned()).into_iter().collect();
         authorities.push(dia.to_string());
@@ -398,7 +398,7 @@ impl Config {
         authorities.extend(self.authorities.iter().cloned());
         let mut policy = self.policy.clone();
         policy.announce_all = Some(self.announce_all);
-        super::Config {
+        banyan_member::config::Config {
             data: self.data.clone(),
             listen: Some(rpc),
             founders: vec![rpc.to_string()],
@@ -411,7 +411,7 @@ impl Config {
             plaintext: true,
             policy,
             storage: self.storage(),
-            ..super::Config::default()
+            ..banyan_member::config::Config::default()
         }
     }
 

@@ -13,7 +13,7 @@ use super::{
     root_key::{self, RootKeyError},
     uplink::{MidConnectFuture, MidConnector},
 };
-use crate::clock;
+use banyan_member::clock;
 use banyan_model::Timestamp;
 use banyan_net::{Stream, tls::ClientConfig};
 use parking_lot::Mutex;

@@ -11,10 +11,10 @@
 pub use crate::renamed::gateway::connection::*;
 
 use super::uplink::{MidConnectFuture, MidConnector, tcp};
-use crate::clock;
 use aws_lc_rs::key_wrap::{AES_256, AesKek, KeyWrap};
 use banyan_codec::Limits;
 use banyan_http::response;
+use banyan_member::clock;
 use banyan_model::{
     Body, StatusCode, Timestamp, Value,
     security::{KEY_OCTETS, KeyRef, M2mNodeId, PskIdentity},
@@ -235,7 +235,7 @@ pub(super) async fn post(
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
     // The driver ends with this function.
     let mut driver = JoinSet::new();
-    crate::task::spawn_in(&mut driver, connection);
+    banyan_member::task::spawn_in(&mut driver, connection);
     let (head, body) = sender.send_request(request).await.map_err(io::Error::other)?.into_parts();
     let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await.map_err(io::Error::other)?;
     Ok(http::Response::from_parts(head, body.to_bytes()))

@@ -4,7 +4,7 @@
 //! the cmdType and the arguments as words. A command is STARTED in the tree before the program starts, and never started again;
 //! if the gateway stops meanwhile, the restart or the new version shows the end.
 
-use crate::{clock, request::Desk};
+use banyan_member::{clock, request::Desk};
 use banyan_model::{
     Body, Entity, Method, Operation, Path, Representation, RequestPrimitive, ResourceType, StatusCode,
     Timestamp, Value, command_values,

@@ -4,9 +4,9 @@ use super::{
     Config, Reach,
     registration::{Outcome, Step},
 };
-use crate::request::Desk;
 use banyan_codec::{Format, Limits};
 use banyan_http::{Caller, Client, ClientConfig, SendError, UPLINK_TIMEOUT, Uplink, response};
+use banyan_member::request::Desk;
 use banyan_model::{
     Body, Entity, Method, Path, Representation, RequestPrimitive, ResourceType, ResponsePrimitive,
     StatusCode, Timestamp, Uri, Value, entity::normal, primitive::Correlation, value::Struct,

@@ -3,8 +3,8 @@
 pub use crate::renamed::gateway::uplink::*;
 
 use super::{backoff::Backoff, connection::is_root_refused, edges::Edges};
-use crate::clock;
 use banyan_http::{ConnectFuture, Uplink};
+use banyan_member::clock;
 use banyan_model::entity::normal_authority;
 use banyan_net::Stream;
 use parking_lot::Mutex;

@@ -9,15 +9,19 @@ mod provision;
 
 use crate::{
     config::gateway,
-    config::{Config, ConfigError, KeySettings, Storage},
-    directory::FoundingSettings,
-    roles::demo::{self, DevicePorts, Participant},
-    roles::gateway::{self as gateway_role, GatewayError, RunningGateway},
-    roles::node::{self, Node, RunError, StartError},
-    security::{Keys, KeysError},
+    roles::{
+        demo::{self, DevicePorts, Participant},
+        gateway::{self as gateway_role, GatewayError, RunningGateway},
+    },
 };
 use banyan_edge::Edge;
 use banyan_http::{Client, ClientConfig};
+use banyan_member::{
+    config::{Config, ConfigError, KeySettings, Storage},
+    directory::FoundingSettings,
+    node::{self, Node, RunError, StartError},
+    security::{Keys, KeysError},
+};
 use banyan_model::security::M2mNodeId;
 use banyan_program::{error_chain::causes, output, signals};
 use banyan_storage::DiskHealth;
@@ -313,11 +317,11 @@ async fn serve(arguments: &Arguments, folder: &Path, stop: impl Future<Output = 
         readiness.push(node.readiness());
         keys.push(node.keys());
         let stopped = stopped();
-        crate::task::spawn_in(&mut nodes, async move { Ok(node.run(stopped).await?) });
+        banyan_member::task::spawn_in(&mut nodes, async move { Ok(node.run(stopped).await?) });
     }
     let mut edges = JoinSet::new();
     let (end_edge, edge_ended) = watch::channel(false);
-    crate::task::spawn_in(&mut edges, async move {
+    banyan_member::task::spawn_in(&mut edges, async move {
         let mut ended = edge_ended;
         let ended = async move {
             // A dropped sender counts as a stop, too.
@@ -344,7 +348,7 @@ async fn serve(arguments: &Arguments, folder: &Path, stop: impl Future<Output = 
         let while_it_runs = ended();
         let keys = keys.clone();
         let address = arguments.gateway;
-        crate::task::spawn_in(&mut gateways, async move {
+        banyan_member::task::spawn_in(&mut gateways, async move {
             tokio::select! {
                 () = before => return Ok(()),
                 imported = provisioning.import(&keys) => imported?,

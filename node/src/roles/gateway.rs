@@ -5,13 +5,8 @@
 
 pub use crate::renamed::roles::gateway::*;
 
-use super::node::{self, Node, RunError, StartError};
 use crate::{
-    admin::{self, Probe},
-    config::{
-        ConfigError,
-        gateway::{Config, Protection, ValidConfig},
-    },
+    config::gateway::{Config, Protection, ValidConfig},
     gateway::{
         Gateway, Status,
         bootstrapped::BootstrapConnector,
@@ -22,6 +17,11 @@ use crate::{
     },
 };
 use banyan_edge::Edge;
+use banyan_member::{
+    admin::{self, Probe},
+    config::ConfigError,
+    node::{self, Node, RunError, StartError},
+};
 use banyan_metrics::Page;
 use banyan_net::mid::{ConnectorConfig, PskConnector, PskError};
 use banyan_program::{output, signals};
@@ -204,8 +204,8 @@ pub async fn serve(
     let [leaving, ending, stopping, closing] = [(); 4].map(|()| watch::Sender::new(false));
     let probe =
         Arc::new(GatewayProbe { node: node.probe(), edge: counted, status: status.clone(), uplink: key });
-    let admin =
-        admin_listener.map(|listener| crate::task::spawn(admin::serve(listener, probe, closing.subscribe())));
+    let admin = admin_listener
+        .map(|listener| banyan_member::task::spawn(admin::serve(listener, probe, closing.subscribe())));
     let mut node = spawn(node.run(set_or_closed(&stopping)));
     let mut dia_part = spawn(edge.serve(set_or_closed(&ending)));
     let leave_signal = set_or_closed(&leaving);
@@ -262,7 +262,7 @@ type Part = JoinSet<Result<(), GatewayError>>;
 
 fn spawn<E: Into<GatewayError>>(part: impl Future<Output = Result<(), E>> + Send + 'static) -> Part {
     let mut set = JoinSet::new();
-    crate::task::spawn_in(&mut set, async move { part.await.map_err(Into::into) });
+    banyan_member::task::spawn_in(&mut set, async move { part.await.map_err(Into::into) });
     set
 }
 

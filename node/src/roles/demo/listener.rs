@@ -43,7 +43,7 @@ impl Listener {
         let address = listener.local_addr()?;
         let (sender, received) = mpsc::channel(WAITING_MAX);
         let server = Server::default().serve(listener, Desk { sender }, future::pending());
-        Ok(Listener { address, received, server: crate::task::spawn(server) })
+        Ok(Listener { address, received, server: banyan_member::task::spawn(server) })
     }
 
     /// The URI for a subscription's contact.

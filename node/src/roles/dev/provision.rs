@@ -2,10 +2,8 @@
 //! kept with the data.
 
 use super::{DevError, GATEWAY, GATEWAY_NODE, KMR_INDEX, PERSON, POLL, READY_WITHIN};
-use crate::{
-    gateway::root_key,
-    security::{Keys, KeysError},
-};
+use crate::gateway::root_key;
+use banyan_member::security::{Keys, KeysError};
 use banyan_proto::v1::{self, keys_answer, keys_question};
 use data_encoding::HEXLOWER;
 use std::{

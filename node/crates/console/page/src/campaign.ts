@@ -59,7 +59,7 @@ function failure(text: string): Progress["failures"][number] {
   return { device, fault: isGone ? { words: "it has no such command, or the campaign's creator may not execute it", code: why } : { words: why, code: "" } };
 }
 
-/** The number of devices that may have the command in the current stage, as in node/src/devices/campaign/plan.rs. */
+/** The number of devices that may have the command in the current stage, as in node/crates/member/src/devices/campaign/plan.rs. */
 export function stageEnd({ devices, succeeded, failed, running }: Progress, stages: string): number {
   const ends = stages.split(/[ ,;]+/).map(share => Math.ceil((devices * Number.parseInt(share, 10)) / 100));
   return Math.min(devices, ...ends.filter(end => end > 0 && end >= succeeded + failed + running));

@@ -5,12 +5,12 @@ use futures_util::FutureExt;
 use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 
 /// Starts a task on this runtime.
-pub(crate) fn spawn<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
+pub fn spawn<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
     tokio::spawn(work.boxed())
 }
 
 /// Starts a task that ends with the others in a set.
-pub(crate) fn spawn_in<T: Send + 'static>(
+pub fn spawn_in<T: Send + 'static>(
     set: &mut JoinSet<T>,
     work: impl Future<Output = T> + Send + 'static,
 ) -> AbortHandle {

@@ -1,0 +1,245 @@
+//! Settings of a node: TOML with these keys, of which the main ones are also command-line options. Unknown keys are
+//! refused, and everything is checked before the first port is bound.
+//!
+//! ```toml
+//! data = "/var/lib/banyan"
+//! listen = "0.0.0.0:7000"            # gRPC of nodes and edges
+//! advertise = "node-0:7000"          # how the others reach it; default: listen
+//! admin = "0.0.0.0:9090"             # /livez, /readyz, /metrics; left out: none
+//! founders = ["node-0:7000", "node-1:7000", "node-2:7000"]
+//! # join = ["node-0:7000"]           # to join a running cluster; with both, all nodes may have the same settings
+//!
+//! [tls]                              # mutual TLS; `plaintext = true` instead for a closed network
+//! ca = "cluster-ca.pem"
+//! certificate = "node.pem"
+//! key = "node.key"
+//! ```
+
+mod arguments;
+mod keys;
+mod sections;
+mod valid;
+
+pub use crate::renamed::config::*;
+pub use arguments::Arguments;
+pub use banyan_client::Tls;
+pub use keys::KeySettings;
+pub use sections::{
+    Delivery, Placement, PolicySettings, Raft, Request, SectionKey, Storage, Subtree, ValueType,
+};
+pub use valid::ValidConfig;
+
+use crate::{directory, security};
+use banyan_net::tls::TlsError;
+use banyan_program::{
+    settings::{self, SettingsError},
+    settings_sample::{self, SampleTable},
+};
+use documented::DocumentedFields;
+use serde::{Deserialize, Serialize};
+use std::{
+    io,
+    net::SocketAddr,
+    path::{Path, PathBuf},
+};
+
+/// The settings of a node.
+#[derive(Clone, Debug, Deserialize, Serialize, DocumentedFields)]
+#[serde(deny_unknown_fields, default)]
+pub struct Config {
+    /// Folder for the node's data; created if it does not exist. Required.
+    pub data: Option<PathBuf>,
+    /// Address for gRPC from other nodes, edges and `banyan ctl`. Required.
+    pub listen: Option<SocketAddr>,
+    /// `host:port` at which other nodes and edges reach `listen`. Default: `listen` itself.
+    pub advertise: Option<String>,
+    /// Address for liveness, readiness and metrics over HTTP. Default: none.
+    pub admin: Option<SocketAddr>,
+    /// Failure zone of this node; free text. Default: empty.
+    pub zone: String,
+    /// `advertise` addresses of all founders, the same list on each. Ignored once the node belongs to a cluster.
+    pub founders: Vec<String>,
+    /// `host:port` of members of the cluster to join; a host may have several addresses. Founders, too, join a cluster
+    /// that already runs. Ignored unless the node has no cluster or has left it.
+    pub join: Vec<String>,
+    /// Folder, or `s3://bucket/prefix`, of a backup to found the cluster from; the same backup on all founders. Ignored
+    /// by nodes that join. Default: found an empty cluster.
+    pub restore: Option<PathBuf>,
+    /// Number of shards when founding a cluster. Default 16.
+    pub shards: u64,
+    /// Replicas of each shard when founding a cluster. Default 3.
+    pub replication_factor: u32,
+    /// SCL-ID when founding a cluster. Default `nscl`.
+    pub scl_id: String,
+    /// Path of sclBase when founding a cluster. Default `/m2m`.
+    pub scl_base: String,
+    /// `host[:port]` values that address this SCL, when founding a cluster. Default: every authority.
+    pub authorities: Vec<String>,
+    /// `http(s)://host[:port]` at which other SCLs reach this one; announcements link to it. Default: `http://` and the
+    /// first authority.
+    pub public_uri: Option<String>,
+    /// Do not encrypt `listen` and connections to other nodes. Default false: `tls` is required.
+    pub plaintext: bool,
+    /// Mutual TLS for `listen` and for connections to other nodes.
+    pub tls: Option<Tls>,
+    /// Threads of the runtime. Default 0: one on a machine of up to two cores, else half of the cores, at most 8.
+    pub worker_threads: usize,
+    /// Time limit for handing over leaderships when the node stops. Default 4,000.
+    pub step_down_timeout_ms: u64,
+    /// Time that a stopping node keeps serving while a shard would lose its majority without it, because another member
+    /// is away. Default 0: it stops at once.
+    pub majority_wait_ms: u64,
+    /// Replicas with metrics of their own. A node that has more reports those that need a hand first, then the busy
+    /// ones. Default: all in a cluster of up to 1,024 shards, 16 in a larger one.
+    pub metrics_groups_max: Option<usize>,
+    /// Settings for consensus.
+    pub raft: Raft,
+    /// Settings for the placement of shards.
+    pub placement: Placement,
+    /// Settings for data on disk.
+    pub storage: Storage,
+    /// Settings for the actors of subtrees.
+    pub subtree: Subtree,
+    /// Limits and defaults for resources.
+    pub policy: PolicySettings,
+    /// Settings for the admission of requests.
+    pub request: Request,
+    /// Settings for outgoing notifications.
+    pub delivery: Delivery,
+    /// Settings for the keys of M2M nodes.
+    pub keys: KeySettings,
+}
+
+impl Default for Config {
+    fn default() -> Config {
+        let founding = directory::FoundingSettings::default();
+        Config {
+            data: None,
+            listen: None,
+            advertise: None,
+            admin: None,
+            zone: String::new(),
+            founders: Vec::new(),
+            join: Vec::new(),
+            restore: None,
+            shards: founding.shards,
+            replication_factor: founding.replication_factor,
+            scl_id: founding.scl_id,
+            scl_base: founding.scl_base,
+            authorities: founding.authorities,
+            public_uri: None,
+            plaintext: false,
+            tls: None,
+            worker_threads: 0,
+            step_down_timeout_ms: 4_000,
+            majority_wait_ms: 0,
+            metrics_groups_max: None,
+            raft: Raft::default(),
+            placement: Placement::default(),
+            storage: Storage::default(),
+            subtree: Subtree::default(),
+            policy: PolicySettings::default(),
+            request: Request::default(),
+            delivery: Delivery::default(),
+            keys: KeySettings::default(),
+        }
+    }
+}
+
+/// Reason why a node cannot start with these settings.
+#[derive(Debug, thiserror::Error)]
+#[allow(missing_docs)]
+pub enum ConfigError {
+    #[error("failed to read {}", file.display())]
+    Read {
+        file: PathBuf,
+        #[source]
+        source: io::Error,
+    },
+    #[error("{}:{why}", file.display())]
+    Parse {
+        file: PathBuf,
+        /// The line and the reason.
+        why: String,
+    },
+    #[error("{setting}: {why}")]
+    Setting { setting: String, why: String },
+    #[error("tls")]
+    Tls(#[from] TlsError),
+    #[error("keys.handover_listen")]
+    Handover(#[source] TlsError),
+    #[error("keys.kek")]
+    Kek(#[from] security::KekError),
+    #[error("addresses of nodes")]
+    Client(#[from] banyan_client::ConfigError),
+    #[error(transparent)]
+    Directory(#[from] directory::DirectoryError),
+}
+
+impl From<SettingsError> for ConfigError {
+    fn from(error: SettingsError) -> ConfigError {
+        match error {
+            SettingsError::Read { file, source } => ConfigError::Read { file, source },
+            SettingsError::Parse { file, why } => ConfigError::Parse { file, why },
+        }
+    }
+}
+
+impl Config {
+    /// Reads a TOML file; checks only its keys and types.
+    ///
+    /// # Errors
+    /// [`ConfigError::Read`], [`ConfigError::Parse`].
+    pub fn read(file: &Path) -> Result<Config, ConfigError> {
+        Ok(settings::read(file)?)
+    }
+
+    /// Reads a TOML file, if there is one, and the environment variables that begin with `BANYAN_NODE_`, which override it.
+    ///
+    /// # Errors
+    /// [`ConfigError::Read`], [`ConfigError::Parse`].
+    pub fn load(file: Option<&Path>) -> Result<Config, ConfigError> {
+        Ok(settings::load(file, "BANYAN_NODE_")?)
+    }
+
+    /// Returns the settings as a settings file, with comments; defaults are comments, too.
+    ///
+    /// # Errors
+    /// [`ConfigError::Setting`]: a number is too large for TOML.
+    pub fn to_file(&self) -> Result<String, ConfigError> {
+        let tables = [
+            SampleTable::of::<Config>(""),
+            SampleTable::of::<Tls>("tls"),
+            SampleTable::of::<Raft>("raft"),
+            SampleTable::of::<Placement>("placement"),
+            SampleTable::of::<Storage>("storage"),
+            SampleTable::of::<Subtree>("subtree"),
+            SampleTable::of::<PolicySettings>("policy"),
+            SampleTable::of::<Request>("request"),
+            SampleTable::of::<Delivery>("delivery"),
+            SampleTable::of::<KeySettings>("keys"),
+        ];
+        let file = settings_sample::write(self, &Config::default(), &tables);
+        file.map_err(|error| setting_error("a setting", &error.to_string()))
+    }
+
+    /// Returns the number of runtime threads.
+    pub fn workers(&self) -> usize {
+        if self.worker_threads > 0 {
+            return self.worker_threads;
+        }
+        match std::thread::available_parallelism().map_or(1, usize::from) {
+            // A second thread on such a machine costs more than it gives: the disk's threads need the other core.
+            0..=2 => 1,
+            cores => (cores / 2).min(8),
+        }
+    }
+}
+
+/// Returns the error for an invalid setting.
+pub fn setting_error(setting: &str, why: &str) -> ConfigError {
+    ConfigError::Setting { setting: setting.to_owned(), why: why.to_owned() }
+}
+
+#[cfg(test)]
+mod tests;

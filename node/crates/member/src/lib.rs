@@ -1,0 +1,25 @@
+//! A member of a cluster: all modules that hold state.
+//!
+//! In reading order: the settings ([`config`]), the logs ([`telemetry`]) and the admin port ([`admin`]); the path of a request from
+//! the gRPC port ([`rpc`]) through [`request`] to its shard and subtree ([`subtree`]), the only module that changes the tree, always
+//! through the log; the delivery of notifications ([`delivery`]); work for managed devices (`devices`); members, shards and their
+//! placement ([`directory`]); keys of M2M nodes ([`security`]), some of which other systems hand over ([`handover`]). [`node`]
+//! assembles them. The rules of the tree are in `banyan-model`, which knows nothing of these modules.
+//!
+//! This crate is internal: only the paths that `banyan` re-exports are covered by the compatibility promise.
+
+pub mod admin;
+pub mod clock;
+pub mod config;
+pub mod delivery;
+mod devices;
+pub mod directory;
+pub mod handover;
+pub mod node;
+mod renamed;
+pub mod request;
+pub mod rpc;
+pub mod security;
+pub mod subtree;
+pub mod task;
+pub mod telemetry;
