@@ -1,6 +1,6 @@
 //! Logs: lines to stderr, as text or JSON.
 
-use banyan_program::log_lines;
+use banyan_program::{log_filter, log_lines};
 use tracing_subscriber::{EnvFilter, filter::Directive, fmt::MakeWriter};
 
 /// openraft logs every message of an election at `info`, and every message that a silent peer does not accept at
@@ -18,7 +18,7 @@ where
     // Without the aliases of `log_filter`: callers get the filter that they wrote.
     let directives = std::env::var(EnvFilter::DEFAULT_ENV).unwrap_or_default();
     let is_usable = !directives.is_empty() && EnvFilter::try_new(&directives).is_ok();
-    start_with(if is_usable { &directives } else { "info" }, json, lines);
+    start_with(&log_filter::with_moved_targets(if is_usable { &directives } else { "info" }), json, lines);
 }
 
 /// Like [`start`], with the given directives.

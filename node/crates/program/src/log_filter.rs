@@ -1,5 +1,9 @@
 //! Log directives from `RUST_LOG`, with common aliases for the level names.
 
+mod moved_targets;
+
+pub use moved_targets::with_moved_targets;
+
 use tracing_subscriber::EnvFilter;
 
 /// Aliases for levels. The filter would take them for modules and log nothing else.
@@ -14,6 +18,7 @@ pub fn directives(default: &str) -> String {
     std::env::var(EnvFilter::DEFAULT_ENV)
         .ok()
         .and_then(|text| read(&text))
+        .map(|directives| with_moved_targets(&directives))
         .unwrap_or_else(|| default.to_owned())
 }
 
