@@ -14,10 +14,9 @@ use crate::{
     Config, ConfigError, RequestError, TransportError, connect,
     link::Question,
     map::{self, Map},
-    one_request,
-    request::{self, QuestionTarget},
-    route,
+    one_request, request, route,
     session::Ticket,
+    target::QuestionTarget,
 };
 use banyan_metrics::Counter;
 use banyan_model::{Method, RequestId, RequestPrimitive, ResponsePrimitive, placement::NodeId};

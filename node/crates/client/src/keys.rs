@@ -2,7 +2,7 @@
 
 pub use crate::renamed::keys::*;
 
-use crate::{Client, RequestError, client::unexpected, request::QuestionTarget};
+use crate::{Client, RequestError, client::unexpected, target::QuestionTarget};
 use banyan_model::{
     Timestamp,
     security::{KEY_OCTETS, KeyRef, M2mNodeId},

@@ -20,6 +20,8 @@ pub mod cluster;
 mod config;
 pub mod edges;
 mod error;
+mod target;
+mod timeouts;
 
 mod admission;
 mod client;

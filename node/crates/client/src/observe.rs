@@ -11,7 +11,7 @@
 mod part;
 mod progress;
 
-use crate::{Client, RequestError, request::QuestionTarget};
+use crate::{Client, RequestError, target::QuestionTarget};
 use banyan_model::{Entity, Path, Timestamp, path::Slot, placement::Shard, readings::MeasuredInstance};
 use futures_util::{
     StreamExt,

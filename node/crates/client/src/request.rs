@@ -5,67 +5,27 @@ use crate::{
     client::ClientState,
     link::{AnswerFuture, Question},
     map::Map,
+    target::QuestionTarget,
+    timeouts::{LEADER_CHECK, LEADERLESS_MAX, RETRY_AFTER, give_up},
 };
-use banyan_model::{
-    path::Slot,
-    placement::{Extent, NodeId, Shard, ShardId},
-};
+use banyan_model::placement::{NodeId, ShardId};
 use banyan_proto::v1::{self, answer};
 use futures_util::{StreamExt, stream::FuturesUnordered};
-use std::{future::Future, ops::ControlFlow, time::Duration};
+use std::{ops::ControlFlow, time::Duration};
 use tokio::time::Instant;
 
 /// Time after which a silent node may be frozen or cut off, so that another replica is asked for the leader.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(1);
-/// While a node owes answers for longer than that, one of the requests that wait for it asks another replica this often
-/// whether somebody else leads by now.
-pub(crate) const LEADER_CHECK: Duration = Duration::from_millis(50);
 /// Pause before the next attempt while there is no leader.
 const PAUSE: Duration = Duration::from_millis(30);
 /// Number of redirections that are followed without a pause; two nodes that name each other must not cause a tight
 /// loop.
 const REDIRECTIONS: u32 = 3;
-/// Time after which the search for a leader is given up; a failover takes less than two seconds.
-const LEADERLESS_MAX: Duration = Duration::from_secs(4);
 /// Time for which a request to a busy node is repeated.
 const BUSY_MAX: Duration = Duration::from_secs(1);
 /// Retry-After of a shard whose leader is overloaded. It is longer than the time for which [`Client`](crate::Client)
 /// retries at a busy node, so the client passes that refusal on at once.
 pub const OVERLOADED_RETRY_AFTER: Duration = Duration::from_secs(2);
-/// Retry-After when there was no leader.
-pub(crate) const RETRY_AFTER: Duration = Duration::from_secs(1);
-
-/// Place where a question is answered.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum QuestionTarget {
-    /// The leader of the shard that owns this slot.
-    Slot(Slot),
-    /// The leader of this shard, provided that it still has these slots.
-    Shard(Extent),
-    /// The leader of the keys' group.
-    Keys,
-}
-
-impl QuestionTarget {
-    /// Returns the last slot for a question to a whole shard; 0 for other questions.
-    pub(crate) fn last_slot(self) -> u64 {
-        match self {
-            QuestionTarget::Shard(extent) => extent.last.0,
-            QuestionTarget::Slot(_) | QuestionTarget::Keys => 0,
-        }
-    }
-
-    pub(crate) fn shard(self, map: &Map) -> Option<&Shard> {
-        match self {
-            QuestionTarget::Slot(slot) => map.shards.shard_of(slot),
-            QuestionTarget::Shard(extent) => {
-                map.shards.shard_of(extent.last).filter(|shard| shard.extent() == extent)
-            }
-            QuestionTarget::Keys => map.keys.as_ref(),
-        }
-    }
-}
-
 /// Asks until there is an answer or the question's deadline is near.
 pub(crate) async fn ask(
     shared: &ClientState,
@@ -309,16 +269,4 @@ impl RequestAttempts<'_> {
 /// Returns a random pause between half and all of it, so that clients that failed together do not retry together.
 fn jitter(pause: Duration) -> Duration {
     pause.mul_f64(rand::random_range(0.5..1.0))
-}
-
-/// Returns the time to stop, slightly before the deadline, by which the issuer wants an answer.
-fn give_up(deadline: Instant) -> Instant {
-    let time_left = deadline.saturating_duration_since(Instant::now());
-    deadline - (time_left / 20).min(Duration::from_millis(200))
-}
-
-/// Waits for a prerequisite of a request, but not longer than for a leader.
-pub(crate) async fn prerequisite<T>(deadline: Instant, future: impl Future<Output = T>) -> Option<T> {
-    let until = give_up(deadline).min(Instant::now() + LEADERLESS_MAX);
-    tokio::time::timeout_at(until, future).await.ok()
 }

@@ -8,9 +8,13 @@
 //! Invariants: a source that has not proved its address gets at most [`UNPROVED_BYTES_MAX`] octets for a message; every table
 //! is bounded; no input causes a panic.
 
+mod answer;
 mod frame;
+mod link_error;
 mod message;
 pub mod option;
+mod psk_owner;
+mod tcp_connection;
 
 mod link;
 mod proof;
@@ -29,13 +33,16 @@ mod formats;
 pub mod mapping;
 mod outgoing;
 
+pub use answer::Answer;
 pub use blocks::{Block, Blocks, Step as BlockStep};
-pub use dtls::{DtlsListener, KeyFuture, PskLookup, PskOwner};
+pub use dtls::{DtlsListener, KeyFuture, PskLookup};
 pub use formats::{OCTETS, TEXT};
-pub use link::{Link, LinkError};
+pub use link::Link;
+pub use link_error::LinkError;
 pub use message::{Code, FormatError, Kind, Message};
 pub use outgoing::CoapTransport;
 pub use proof::UNPROVED_BYTES_MAX;
-pub use server::{Answer, Limits, MessageCounters, Request, Server, Service};
+pub use psk_owner::PskOwner;
+pub use server::{Limits, MessageCounters, Request, Server, Service};
 pub use socket::{DatagramPath, DatagramSocket};
 pub use transfer::TransferLimits;

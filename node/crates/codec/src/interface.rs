@@ -1,6 +1,7 @@
 //! The interface of the crate.
 
 use crate::{
+    edition::Edition,
     json,
     schema::{self, Root},
     xml,
@@ -70,16 +71,6 @@ pub const GZIP_MARK: &str = ".gz";
 pub fn is_of_other_format(tag: &str, format: Format) -> bool {
     let mark = tag.strip_suffix(GZIP_MARK).unwrap_or(tag).rsplit_once('.').map(|(_, mark)| mark);
     [Format::Xml, Format::Json].into_iter().any(|other| other != format && mark == Some(other.mark()))
-}
-
-/// Edition of TS 102 921 in which a document is written. Both are always accepted when reading.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
-pub enum Edition {
-    /// V2.1.1.
-    #[default]
-    V2,
-    /// V1.1.1, in its spellings and without later additions. Types that V1.1.1 lacks are written as in V2.1.1.
-    V1,
 }
 
 /// Format and edition of a written document; a [`Format`] alone stands for V2.1.1.

@@ -15,6 +15,7 @@ pub use renamed::*;
 pub mod onem2m;
 pub mod readings;
 
+mod edition;
 mod interface;
 mod listing;
 mod message;
@@ -27,8 +28,9 @@ mod lexical;
 mod renamed;
 mod schema;
 
+pub use edition::Edition;
 pub use interface::{
-    Edition, Expect, Format, GZIP_MARK, Limits, Style, decode, decode_content, encode_attribute, encode_body,
+    Expect, Format, GZIP_MARK, Limits, Style, decode, decode_content, encode_attribute, encode_body,
     encode_message, encode_representation, entity_tag, is_of_other_format,
 };
 pub use lexical::{tolerated_delay, write_tolerated_delay};

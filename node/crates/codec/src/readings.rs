@@ -10,6 +10,7 @@
 //! the batch tells that point later.
 
 mod batch;
+mod builder;
 mod document;
 mod json;
 mod members;
@@ -17,14 +18,14 @@ mod number;
 mod place;
 mod query;
 mod reading;
-mod senml;
 mod shape;
 mod summary;
 mod table;
 mod time;
 mod writer;
 
-pub use batch::{Arrival, NewBatch, READINGS_MAX, stored, stored_for_writer};
+pub use batch::{NewBatch, stored, stored_for_writer};
+pub use builder::{Arrival, READINGS_MAX};
 pub use document::JsonKind;
 pub use number::Number;
 pub use query::{duration, point_in_time};

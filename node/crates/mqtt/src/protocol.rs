@@ -11,19 +11,22 @@
 mod codec;
 mod connect;
 mod connection;
+mod fault;
 mod filter;
 mod frame;
 mod identify;
+mod limits;
 mod string;
 mod topic;
 pub mod value;
 mod window;
 
-pub use codec::Fault;
 pub use connect::{Login, LoginRefusal, SESSION_EXPIRY_MAX, Will};
-pub use connection::{Closing, Connection, End, Event, Limits, SubscriptionAnswer};
+pub use connection::{Closing, Connection, End, Event};
+pub use fault::Fault;
 pub use filter::TopicFilter;
 pub use identify::{Client, authenticate, log_in};
+pub use limits::Limits;
 pub use topic::{Place, TopicRule, TopicRules};
 
 pub use banyan_edge_core::config::TopicRulesError;
@@ -170,4 +173,13 @@ impl From<Refusal> for MessageRefusal {
         };
         MessageRefusal { cause, why: info }
     }
+}
+
+/// Answer to one filter of a SUBSCRIBE.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SubscriptionAnswer {
+    /// Its messages come, with this promise.
+    Granted(QoS),
+    /// It is not possible.
+    Refused(RefusalCause),
 }

@@ -1,10 +1,7 @@
 //! Questions to every shard: SCLs, and routes to them.
 
 use super::{Client, unexpected};
-use crate::{
-    RequestError,
-    request::{self, QuestionTarget},
-};
+use crate::{RequestError, target::QuestionTarget, timeouts};
 use banyan_model::{
     Operation, Path, Timestamp,
     announce::scl_path,
@@ -177,7 +174,7 @@ impl Client {
         deadline: Instant,
     ) -> Result<Vec<NamedReference>, RequestError> {
         // Without a map no shard would be asked and the result would be empty.
-        let why = RequestError::Unavailable { why: "no cluster map", retry_after: request::RETRY_AFTER };
+        let why = RequestError::Unavailable { why: "no cluster map", retry_after: timeouts::RETRY_AFTER };
         if self.map().borrow().is_none() {
             return Err(why);
         }

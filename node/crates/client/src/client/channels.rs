@@ -1,7 +1,7 @@
 //! Notification and communication channels.
 
 use super::{Client, RequestIdSource, response};
-use crate::{RequestError, request::QuestionTarget};
+use crate::{RequestError, target::QuestionTarget};
 use banyan_model::{Path, RequestPrimitive, ResponsePrimitive, value::Struct};
 use banyan_proto::{
     convert,

@@ -1,7 +1,7 @@
 //! Managed devices: the tree's part of their sessions.
 
 use super::{Client, response, unexpected};
-use crate::{RequestError, request::QuestionTarget};
+use crate::{RequestError, target::QuestionTarget};
 use banyan_model::{Path, Representation, ResponsePrimitive, query::DeviceState};
 use banyan_proto::{
     convert,

@@ -2,12 +2,7 @@
 //! asked by itself only if its leader is not found that way, or while the cluster has nodes of an older release.
 
 use super::{BUSY_RETRY_AFTER, Client};
-use crate::{
-    RequestError,
-    link::Question,
-    map::Map,
-    request::{PATIENCE, QuestionTarget},
-};
+use crate::{RequestError, link::Question, map::Map, request::PATIENCE, target::QuestionTarget};
 use banyan_model::placement::{Extent, NodeId};
 use banyan_proto::{
     release::Feature,

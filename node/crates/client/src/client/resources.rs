@@ -1,10 +1,7 @@
 //! Questions about resources that no request of the standard asks, and changes that none makes.
 
 use super::{Client, RequestIdSource, response, unexpected};
-use crate::{
-    RequestError,
-    request::{QuestionTarget, RETRY_AFTER},
-};
+use crate::{RequestError, target::QuestionTarget, timeouts::RETRY_AFTER};
 use banyan_model::{
     Body, Entity, Operation, Path, Representation, RequestPrimitive, ResourceType, ResponsePrimitive,
     StatusCode,

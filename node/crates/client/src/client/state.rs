@@ -8,8 +8,9 @@ use crate::{
     known_scls::KnownScls,
     link::Link,
     map::{Map, Member},
-    request::{self, QuestionTarget},
     session::Sessions,
+    target::QuestionTarget,
+    timeouts,
 };
 use banyan_model::placement::{NodeId, ShardId};
 use parking_lot::{Mutex, RwLock};
@@ -141,11 +142,11 @@ impl ClientState {
         self.observer_channels.lock().remove(&node);
     }
 
-    /// True for one of all requests that wait for a silent leader, once in [`request::LEADER_CHECK`].
+    /// True for one of all requests that wait for a silent leader, once in [`timeouts::LEADER_CHECK`].
     pub(crate) fn may_check_leader(&self, shard: ShardId) -> bool {
         let now = Instant::now();
         let mut checks = self.leader_checks.lock();
-        let is_due = checks.get(&shard).is_none_or(|last| now - *last >= request::LEADER_CHECK);
+        let is_due = checks.get(&shard).is_none_or(|last| now - *last >= timeouts::LEADER_CHECK);
         if is_due {
             checks.insert(shard, now);
         }
@@ -175,13 +176,13 @@ impl ClientState {
         target: QuestionTarget,
         deadline: Instant,
     ) -> Result<ShardId, RequestError> {
-        let unavailable = |why| RequestError::Unavailable { why, retry_after: request::RETRY_AFTER };
+        let unavailable = |why| RequestError::Unavailable { why, retry_after: timeouts::RETRY_AFTER };
         let find = |map: &Map| target.shard(map).map(|shard| shard.id).ok_or(unavailable("no such shard"));
         if let Some(map) = &*self.map.borrow() {
             return find(map);
         }
         let mut maps = self.map.subscribe();
-        let first = request::prerequisite(deadline, maps.wait_for(Option::is_some)).await;
+        let first = timeouts::prerequisite(deadline, maps.wait_for(Option::is_some)).await;
         let map =
             first.and_then(Result::ok).and_then(|map| map.clone()).ok_or(unavailable("no cluster map"))?;
         find(&map)

@@ -1,10 +1,7 @@
 //! The part of an observer that follows one shard from leader to leader.
 
 use super::{Arrival, Observation, PAUSE_MAX, progress::Progress};
-use crate::{
-    Client, RequestError,
-    request::{PATIENCE, QuestionTarget},
-};
+use crate::{Client, RequestError, request::PATIENCE, target::QuestionTarget};
 use banyan_model::{
     Path, Timestamp,
     placement::{NodeId, ShardId},

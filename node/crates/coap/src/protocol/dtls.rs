@@ -10,12 +10,10 @@ mod session;
 
 pub(super) use session::Session;
 
-use super::{DatagramPath, DatagramSocket, Link, Server, link::Route, proof::Challenges, udp};
-use banyan_metrics::Gauge;
-use banyan_model::{
-    Timestamp,
-    security::{KeyRef, M2mNodeId},
+use super::{
+    DatagramPath, DatagramSocket, Link, Server, link::Route, proof::Challenges, psk_owner::PskOwner, udp,
 };
+use banyan_metrics::Gauge;
 use banyan_net::{Rates, Source, mid::PskError};
 use banyan_program::clock;
 use bytes::Bytes;
@@ -38,7 +36,6 @@ use tokio::{
     sync::mpsc,
     time::{sleep, timeout},
 };
-use zeroize::Zeroizing;
 
 /// Limit of handshakes in progress; each takes about 50 KiB.
 const HANDSHAKES_MAX: usize = 2_048;
@@ -55,25 +52,6 @@ const LOST_MAX: u64 = 64;
 const IDENTITY_SHARE: usize = 4;
 /// Interval at which the sessions of expired keys are closed.
 const SWEEP_EVERY: Duration = Duration::from_secs(1);
-
-/// The owner of a pre-shared key.
-#[derive(Clone)]
-pub struct PskOwner {
-    /// The identity that names the key.
-    pub identity: Vec<u8>,
-    /// The key.
-    pub key: Zeroizing<Vec<u8>>,
-    /// The entity that the key proves: a URI or a local path.
-    pub entity: String,
-    /// For a key that the cluster may revoke: what it is made from, whose that is, and when it expires.
-    pub origin: Option<(KeyRef, M2mNodeId, Timestamp)>,
-}
-
-impl PskOwner {
-    fn has_expired(&self, now_ms: i64) -> bool {
-        self.origin.as_ref().is_some_and(|(.., expiry)| expiry.0 <= now_ms)
-    }
-}
 
 /// The future of a look-up: the owner, `None` for an unknown identity, or the reason why that is not known now.
 pub type KeyFuture<'a> = BoxFuture<'a, Result<Option<PskOwner>, String>>;

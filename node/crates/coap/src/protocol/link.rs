@@ -2,8 +2,8 @@
 //! (RFC 7252 4.2, 5.3).
 
 use super::{
-    Code, DatagramPath, DatagramSocket, Kind, Message, PskOwner, dtls::Session, proof::Proofs,
-    tcp::Connection,
+    Code, DatagramPath, DatagramSocket, Kind, Message, PskOwner, dtls::Session, link_error::LinkError,
+    proof::Proofs, tcp_connection::Connection,
 };
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -29,23 +29,6 @@ const PINGS: usize = 2;
 const PING_TRANSMISSIONS: usize = 4;
 /// A ping is repeated sooner than a message: libcoap answers only one in a quarter of a second.
 const PING_TIMEOUT: Duration = Duration::from_millis(400);
-
-/// The reason why a message has no answer.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum LinkError {
-    /// Nothing came back.
-    #[error("no answer")]
-    Silent,
-    /// The peer has sent a Reset.
-    #[error("the peer rejects the message")]
-    Rejected,
-    /// The session or connection has ended.
-    #[error("the session has ended")]
-    Closed,
-    /// The blocks of its answer do not fit together, or are too many.
-    #[error("{0}")]
-    Blocks(&'static str),
-}
 
 /// The way to one peer; cheap to clone.
 #[derive(Clone)]

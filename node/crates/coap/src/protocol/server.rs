@@ -4,6 +4,7 @@
 
 use super::{
     Block, Blocks, Code, Kind, Link, Message, UNPROVED_BYTES_MAX,
+    answer::Answer,
     blocks::Step,
     link::{Endpoint, Route},
     mapping, option,
@@ -55,20 +56,6 @@ pub struct Request {
     pub message: Message,
     /// For a write that may be repeated to another edge: a number that the repetition has there, too.
     pub number: Option<u64>,
-}
-
-/// A response of any length.
-pub struct Answer {
-    /// Its code, options and payload.
-    pub message: Message,
-    /// Called once the response is on its way, or acknowledged if it was a separate one.
-    pub on_sent: Option<Box<dyn FnOnce() + Send>>,
-}
-
-impl From<Message> for Answer {
-    fn from(message: Message) -> Answer {
-        Answer { message, on_sent: None }
-    }
 }
 
 /// The limits of a server.

@@ -1,6 +1,6 @@
 //! CoAP over TCP (RFC 8323).
 
-use super::{Code, Link, LinkError, Message, Server, link::Route};
+use super::{Code, Link, Message, Server, link::Route, tcp_connection::Connection};
 use banyan_net::{HalfOpen, Stream};
 use bytes::{Bytes, BytesMut};
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
@@ -28,24 +28,6 @@ const FIRST_MESSAGE_WITHIN: Duration = Duration::from_secs(10);
 const SILENCE_MAX: Duration = Duration::from_secs(1_800);
 /// Time for the last messages of a connection that ends.
 const LINGER: Duration = Duration::from_secs(1);
-
-/// The sending side of a connection.
-pub(super) struct Connection {
-    pub(super) number: u64,
-    pub(super) address: SocketAddr,
-    pub(super) end: CancellationToken,
-    frames: mpsc::Sender<Bytes>,
-}
-
-impl Connection {
-    pub(super) fn send(&self, frame: Bytes) -> Result<(), LinkError> {
-        if self.end.is_cancelled() || self.frames.try_send(frame).is_err() {
-            self.end.cancel();
-            return Err(LinkError::Closed);
-        }
-        Ok(())
-    }
-}
 
 impl Server {
     /// Serves a connection until it ends, or `stop` is cancelled.

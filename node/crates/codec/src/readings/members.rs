@@ -1,14 +1,16 @@
 //! Readings in JSON: a value, the members of an object, ThingsBoard's messages, SenML, and lists of these.
 
+mod senml;
+
 use super::{
     Number, Value,
-    batch::{Builder, Stop},
+    builder::{Builder, Stop},
     json::{self, Json, Member},
     place::Place,
-    senml::{self, Base},
     time::{self, MeasurementTime, ON_ARRIVAL},
 };
 use banyan_model::Refusal;
+use senml::Base;
 use serde_json::value::RawValue;
 
 /// Levels of objects within objects whose members are readings.

@@ -2,7 +2,7 @@
 
 use super::{
     Value,
-    batch::{Builder, Stop},
+    builder::{Builder, Stop},
     json,
     members::{Dialect, Members},
     number::{Comma, NumberText},

@@ -3,7 +3,7 @@
 
 use super::{
     Value,
-    batch::{Builder, Stop},
+    builder::{Builder, Stop},
     number::{Comma, NumberText},
     place::Place,
     time::{self, MeasurementTime, ON_ARRIVAL},

@@ -6,17 +6,18 @@ mod three;
 
 use super::{
     Acceptance, Delivery, Message, MessageRefusal, QoS, Receipt, RefusalCause, Subscription,
+    SubscriptionAnswer,
     connect::{Login, LoginRefusal, Prepared, Version},
-    connection::{Limits, SubscriptionAnswer},
+    fault::Fault,
+    limits::Limits,
     string,
 };
 use banyan_http::identity::Secret;
 use bytes::{Bytes, BytesMut};
 use rmqtt_codec::{
-    error::DecodeError,
     types::{self, Publish},
     v3, v5,
-    v5::{DisconnectReasonCode, ToReasonCode},
+    v5::DisconnectReasonCode,
 };
 use std::{
     num::{NonZeroU16, NonZeroU32},
@@ -30,54 +31,6 @@ pub(super) const ALIASES_MAX: u16 = 32;
 const REMAINING_LENGTH_MAX: usize = 268_435_455;
 /// The DUP flag in the first byte of a packet.
 const DUP: u8 = 0b1000;
-
-/// Reason why a connection ends: it cannot be understood any more.
-#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("{why}")]
-pub struct Fault {
-    pub(super) why: String,
-    pub(super) code: DisconnectReasonCode,
-    /// Answer to the CONNECT that had the fault, if there is one for it.
-    pub(super) connect_ack: &'static [u8],
-}
-
-impl Fault {
-    pub(super) fn new(code: DisconnectReasonCode, why: impl Into<String>) -> Fault {
-        Fault { why: why.into(), code, connect_ack: &[] }
-    }
-
-    pub(super) fn malformed(what: &str) -> Fault {
-        Fault::new(DisconnectReasonCode::MalformedPacket, format!("{what} is malformed"))
-    }
-
-    pub(super) fn protocol(why: &str) -> Fault {
-        Fault::new(DisconnectReasonCode::ProtocolError, why)
-    }
-
-    pub(super) fn too_large(length: usize, allowed: usize) -> Fault {
-        let why = format!("a packet has {length} octets, {allowed} are allowed");
-        Fault::new(DisconnectReasonCode::PacketTooLarge, why)
-    }
-
-    pub(super) fn unsupported_version() -> Fault {
-        // Code 1 in version 3: a bridge of Mosquitto learns by it to try another version.
-        Fault { connect_ack: &[0x20, 2, 0, 1], ..Fault::protocol("neither MQTT 3.1, 3.1.1 nor 5") }
-    }
-
-    fn second_connect() -> Fault {
-        Fault::protocol("a second CONNECT")
-    }
-
-    fn unexpected() -> Fault {
-        Fault::protocol("no client sends such a packet now")
-    }
-}
-
-impl From<DecodeError> for Fault {
-    fn from(error: DecodeError) -> Fault {
-        Fault::new(error.to_reason_code(), error.to_string())
-    }
-}
 
 /// A packet from a client.
 #[derive(Debug)]

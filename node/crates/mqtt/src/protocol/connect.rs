@@ -1,6 +1,6 @@
 //! CONNECT, with which a client logs in.
 
-use super::{Message, codec::Fault};
+use super::{Message, fault::Fault};
 use banyan_http::identity::Secret;
 use std::{num::NonZeroU16, time::Duration};
 

@@ -1,10 +1,12 @@
 //! One connection: octets in, events out, and answers as octets.
 
 use super::{
-    Acceptance, Delivery, Message, MessageRefusal, QoS, Receipt, RefusalCause, Subscription,
-    codec::{ALIASES_MAX, Answer, Codec, Fault, Packet},
+    Acceptance, Delivery, Message, MessageRefusal, QoS, Receipt, Subscription, SubscriptionAnswer,
+    codec::{ALIASES_MAX, Answer, Codec, Packet},
     connect::{self, Login, LoginRefusal},
+    fault::Fault,
     frame::{Frame, Frames},
+    limits::Limits,
     window::Window,
 };
 use bytes::BytesMut;
@@ -24,17 +26,6 @@ const OUTPUT_MAX: usize = 16 << 10;
 
 /// Limit for all topics of a client that have numbers, in octets.
 const ALIAS_BYTES_MAX: usize = 16 << 10;
-
-/// Limits for a connection.
-#[derive(Clone, Copy, Debug)]
-pub struct Limits {
-    /// Length of a packet in octets. A longer message is skipped and refused.
-    pub packet_bytes_max: usize,
-    /// Messages in each direction that are not acknowledged yet. Clients of version 5 are told, and may name fewer.
-    pub in_flight_max: NonZeroU16,
-    /// Time from the first octet of a packet to its last one.
-    pub packet_timeout: Duration,
-}
 
 /// A connection from its first octet on.
 #[derive(Debug)]
@@ -99,15 +90,6 @@ pub enum End {
     WithoutWill,
     /// It wants its will to be published.
     WithWill,
-}
-
-/// Answer to one filter of a SUBSCRIBE.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum SubscriptionAnswer {
-    /// Its messages come, with this promise.
-    Granted(QoS),
-    /// It is not possible.
-    Refused(RefusalCause),
 }
 
 /// Reason why this end closes a connection.

@@ -1,7 +1,7 @@
 //! Finds packets in a stream of octets. A message that is too large is skipped: all but its topic and id is dropped as it
 //! comes, because a client whose connection is closed sends the same message again.
 
-use super::{Receipt, codec::Fault};
+use super::{Receipt, fault::Fault};
 use bytes::{Buf, BytesMut};
 use std::num::NonZeroU16;
 

@@ -2,6 +2,7 @@
 //! old one, whose will comes before the new one is let in.
 
 use crate::metrics::MqttMetrics;
+use banyan_program::backoff::doubled;
 use parking_lot::Mutex;
 use std::{
     collections::HashMap,
@@ -80,7 +81,7 @@ impl Clients {
         if let Some((rival, conflicts)) = self.rival(&key) {
             let why = format!("the client id connects again and again, also from {}", rival.ip());
             self.metrics.refusals.add(&key.0, &key.1, address, "", &why);
-            sleep((PAUSE_FIRST * 2_u32.saturating_pow(conflicts - 1)).min(PAUSE_MAX)).await;
+            sleep(doubled(PAUSE_FIRST, PAUSE_MAX, conflicts)).await;
         }
         let (seat, older) = self.sit(key, address);
         if let Some(older) = older {

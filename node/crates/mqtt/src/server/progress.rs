@@ -1,6 +1,5 @@
 //! How far the messages of one source have reached the client, so that its next connection goes on there.
 
-use super::source::time_of;
 use banyan_client::observe::{Arrival, Position};
 use banyan_model::{Path, Timestamp};
 use std::collections::{HashMap, VecDeque};
@@ -74,6 +73,12 @@ impl Progress {
     pub(super) fn checkpoint(&self) -> &Checkpoint {
         &self.checkpoint
     }
+}
+
+/// Returns the time up to which a position has everything of a container.
+pub(super) fn time_of(position: &Position, container: &Path) -> Option<Timestamp> {
+    let slot = container.slot();
+    position.times().find(|(last, _)| slot <= *last).map(|(_, time)| time)
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use banyan_client::{
     Client, RequestError,
     observe::{Arrival, News, Observation, Observer, Position},
 };
-use banyan_model::{Entity, Path, Timestamp};
+use banyan_model::{Entity, Path};
 use banyan_program::backoff::Backoff;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -148,10 +148,4 @@ impl Source {
     pub(super) fn position(&mut self) -> Position {
         self.observer.position().clone()
     }
-}
-
-/// Returns the time up to which a position has everything of a container.
-pub(super) fn time_of(position: &Position, container: &Path) -> Option<Timestamp> {
-    let slot = container.slot();
-    position.times().find(|(last, _)| slot <= *last).map(|(_, time)| time)
 }

@@ -18,6 +18,7 @@ use banyan_model::{
     StatusCode, Value, primitive::ReferencePoint,
 };
 use banyan_net::Peer;
+use banyan_program::backoff::doubled;
 use std::{sync::Arc, time::Duration};
 use tokio::time::sleep;
 
@@ -235,7 +236,7 @@ impl Writer {
 /// Returns the pause after an answer: the time that it names, and more with each attempt.
 fn pause(answer: &ResponsePrimitive, attempt: u32) -> Duration {
     let wanted = answer.retry_after_ms.map_or(PAUSE, |ms| Duration::from_millis(ms.into()));
-    (wanted * 2_u32.saturating_pow(attempt)).min(PAUSE_MAX).mul_f64(rand::random_range(0.5..1.0))
+    doubled(wanted, PAUSE_MAX, attempt.saturating_add(1)).mul_f64(rand::random_range(0.5..1.0))
 }
 
 /// True if a resource exists after the answer to its creation.

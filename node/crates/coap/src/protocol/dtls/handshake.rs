@@ -3,11 +3,11 @@
 //! An unknown identity gets a random key, so that it fails exactly like a wrong key: in silence.
 
 use super::{
-    DtlsListener, PskOwner,
+    DtlsListener,
     hello::{Prelude, records},
     session::{Datagrams, flush},
 };
-use crate::protocol::DatagramPath;
+use crate::protocol::{DatagramPath, psk_owner::PskOwner};
 use banyan_net::mid::PskError;
 use bytes::Bytes;
 use openssl::{

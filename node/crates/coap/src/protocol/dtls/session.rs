@@ -1,10 +1,7 @@
 //! A DTLS session whose handshake is complete.
 
-use super::{
-    PskOwner,
-    hello::{records, renumber},
-};
-use crate::protocol::{DatagramPath, DatagramSocket, LinkError};
+use super::hello::{records, renumber};
+use crate::protocol::{DatagramPath, DatagramSocket, LinkError, psk_owner::PskOwner};
 use banyan_metrics::Gauge;
 use bytes::Bytes;
 use openssl::ssl::{ErrorCode, SslStream};

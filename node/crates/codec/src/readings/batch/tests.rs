@@ -1,4 +1,5 @@
 use super::*;
+use crate::readings::{READINGS_MAX, Value, Zone, builder::AHEAD_MAX};
 
 /// 2026-12-23T12:00:00Z.
 const NOON: Timestamp = Timestamp(1_798_027_200_000);

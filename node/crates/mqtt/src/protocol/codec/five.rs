@@ -1,11 +1,10 @@
 //! MQTT 5.
 
 use super::{
-    ALIASES_MAX, Answer, DisconnectReasonCode, Fault, Login, LoginRefusal, Message, Packet, Prepared,
-    RefusalCause, Subscription, SubscriptionAnswer, from_qos, keep_alive, password, publication, to_publish,
-    v5,
+    ALIASES_MAX, Answer, DisconnectReasonCode, Login, LoginRefusal, Message, Packet, Prepared, RefusalCause,
+    Subscription, SubscriptionAnswer, from_qos, keep_alive, password, publication, to_publish, v5,
 };
-use crate::protocol::{QoS, RetainedWanted, SESSION_EXPIRY_MAX, Will, string};
+use crate::protocol::{QoS, RetainedWanted, SESSION_EXPIRY_MAX, Will, fault::Fault, string};
 use std::{num::NonZeroU16, time::Duration};
 
 /// Answers have reasons. They are left out for clients that take only shorter packets than this.

@@ -1,10 +1,10 @@
 //! MQTT 3.1 and 3.1.1.
 
 use super::{
-    Answer, Fault, Login, LoginRefusal, Message, Packet, Prepared, Receipt, Subscription, SubscriptionAnswer,
+    Answer, Login, LoginRefusal, Message, Packet, Prepared, Receipt, Subscription, SubscriptionAnswer,
     from_qos, keep_alive, password, publication, to_publish, to_qos, v3,
 };
-use crate::protocol::{RetainedWanted, SESSION_EXPIRY_MAX, Will};
+use crate::protocol::{RetainedWanted, SESSION_EXPIRY_MAX, Will, fault::Fault};
 use std::time::Duration;
 
 pub(super) fn login(connect: v3::Connect, prepared: Prepared) -> Result<Login, Fault> {

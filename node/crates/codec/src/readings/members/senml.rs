@@ -1,10 +1,10 @@
 //! Records of SenML (RFC 8428), and the short form of them: `{"v": 5, "u": "kW"}` or `{"value": 5, "unit": "kW"}`.
 
-use super::{
+use super::{Members, number, open, scalar, time_of};
+use crate::readings::{
     Number, Value,
-    batch::Stop,
+    builder::Stop,
     json::{self, Json, Member},
-    members::{Members, number, open, scalar, time_of},
     place::Place,
     time::{self, MeasurementTime, SECONDS_MIN, from_millis},
 };
@@ -22,7 +22,7 @@ const MILLISECONDS_MIN: f64 = 1e11;
 
 /// Base fields, which hold for the records after them.
 #[derive(Default)]
-pub(super) struct Base {
+pub(crate) struct Base {
     name: String,
     time: f64,
     unit: String,

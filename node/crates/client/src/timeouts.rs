@@ -1,0 +1,26 @@
+//! Timeouts that both a request and the shared state of the client use.
+
+use std::{future::Future, time::Duration};
+use tokio::time::Instant;
+
+/// While a node owes answers for longer than that, one of the requests that wait for it asks another replica this often
+/// whether somebody else leads by now.
+pub(crate) const LEADER_CHECK: Duration = Duration::from_millis(50);
+
+/// Time after which the search for a leader is given up; a failover takes less than two seconds.
+pub(crate) const LEADERLESS_MAX: Duration = Duration::from_secs(4);
+
+/// Retry-After when there was no leader.
+pub(crate) const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// Returns the time to stop, slightly before the deadline, by which the issuer wants an answer.
+pub(crate) fn give_up(deadline: Instant) -> Instant {
+    let time_left = deadline.saturating_duration_since(Instant::now());
+    deadline - (time_left / 20).min(Duration::from_millis(200))
+}
+
+/// Waits for a prerequisite of a request, but not longer than for a leader.
+pub(crate) async fn prerequisite<T>(deadline: Instant, future: impl Future<Output = T>) -> Option<T> {
+    let until = give_up(deadline).min(Instant::now() + LEADERLESS_MAX);
+    tokio::time::timeout_at(until, future).await.ok()
+}
