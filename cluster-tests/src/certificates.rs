@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use banyan_net::tls::{self, ClientConfig, KeyFiles};
-use banyan_test_certificates::Factory;
+use banyan_testkit::certificates::Factory;
 
 /// Returns the settings of a TLS client that presents this certificate of `factory` and trusts the CA of `server`.
 ///

@@ -21,6 +21,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use banyan_proto::v1::ShardInfo;
+use banyan_testkit::skip;
 use futures_util::FutureExt;
 
 use crate::binaries::Binaries;
@@ -125,13 +126,13 @@ fn possible_faults(mut kinds: Vec<Fault>) -> (Option<Arc<Lan>>, Vec<Fault>) {
     let lan = match Lan::new(NODES + EDGES) {
         Ok(lan) => Arc::new(lan),
         Err(why) => {
-            eprintln!("no line breaks: no network namespaces here: {why}");
+            skip::report("namespaces", format_args!("no network faults are injected: {why}"));
             kinds.retain(|kind| !Fault::OF_LINES.contains(kind));
             return (None, kinds);
         }
     };
     if let Err(why) = lan.make_bad(0, 1, 1) {
-        eprintln!("no line is bad: {why}");
+        skip::report("netem", format_args!("no loss or delay is injected: {why}"));
         kinds.retain(|kind| *kind != Fault::BadLines);
     }
     lan.mend();

@@ -259,7 +259,7 @@ mod tests {
     fn disk(work: &Path) -> Option<(Disk, PathBuf)> {
         let folder = work.join("data");
         fs::create_dir(&folder).unwrap();
-        let disk = Disk::new(&folder, work).inspect_err(|why| eprintln!("skipped: no shim here: {why}"));
+        let disk = Disk::new(&folder, work).inspect_err(|why| banyan_testkit::skip::report("cc", why));
         Some((disk.ok()?, folder))
     }
 
@@ -328,7 +328,7 @@ mod tests {
         let work = tempfile::tempdir().unwrap();
         let disk = match Disk::new(&work.path().join("data"), work.path()) {
             Ok(disk) => disk,
-            Err(why) => return eprintln!("skipped: no shim here: {why}"),
+            Err(why) => return banyan_testkit::skip::report("cc", why),
         };
         let ahead = || {
             let output = Command::new("date").arg("+%s").envs(disk.environment()).output().unwrap();

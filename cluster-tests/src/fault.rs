@@ -1,9 +1,6 @@
 //! Signals to a process, by its id.
-//!
-//! The workspace forbids `unsafe`, and the standard library can only kill processes, so signals are sent with the POSIX
-//! utility `kill`.
 
-use std::process::Command;
+use rustix::process::{self, Pid};
 
 /// A signal used by the tests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,15 +20,15 @@ pub enum Signal {
 /// Sends a signal to a process that this program started.
 ///
 /// # Errors
-/// The process is gone, or `kill` cannot be run.
+/// The process is gone.
 pub fn send(pid: u32, signal: Signal) -> std::io::Result<()> {
-    let name = match signal {
-        Signal::Kill => "-KILL",
-        Signal::Terminate => "-TERM",
-        Signal::Stop => "-STOP",
-        Signal::Continue => "-CONT",
-        Signal::Abort => "-ABRT",
+    let signal = match signal {
+        Signal::Kill => process::Signal::KILL,
+        Signal::Terminate => process::Signal::TERM,
+        Signal::Stop => process::Signal::STOP,
+        Signal::Continue => process::Signal::CONT,
+        Signal::Abort => process::Signal::ABORT,
     };
-    let status = Command::new("kill").arg(name).arg(pid.to_string()).status()?;
-    if status.success() { Ok(()) } else { Err(std::io::Error::other(format!("kill {name} {pid}: {status}"))) }
+    let pid = i32::try_from(pid).ok().and_then(Pid::from_raw).ok_or(std::io::ErrorKind::InvalidInput)?;
+    Ok(process::kill_process(pid, signal)?)
 }

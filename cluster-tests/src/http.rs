@@ -249,7 +249,8 @@ pub(crate) fn parse_chunk(buffer: &[u8]) -> Result<Option<Chunk>, Error> {
     Ok((buffer.len() >= end).then_some(Chunk { start, length, end }))
 }
 
-pub(crate) fn find(haystack: &[u8], needle: &[u8]) -> Option<usize> {
+/// Returns the offset of the first occurrence of `needle`.
+pub fn find(haystack: &[u8], needle: &[u8]) -> Option<usize> {
     haystack.windows(needle.len()).position(|window| window == needle)
 }
 

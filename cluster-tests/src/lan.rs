@@ -216,7 +216,7 @@ mod tests {
     fn what_one_place_sends_to_another_is_lost_in_one_direction_until_it_is_mended() {
         let lan = match Lan::new(3) {
             Ok(lan) => lan,
-            Err(why) => return eprintln!("skipped: no network namespaces here: {why}"),
+            Err(why) => return banyan_testkit::skip::report("namespaces", why),
         };
         // No program listens: a reachable member refuses at once, and an unreachable one does not answer. The answer
         // needs the other direction, so both must work.
@@ -240,7 +240,7 @@ mod tests {
     fn a_bad_line_is_slow_and_mended() {
         let lan = match Lan::new(2) {
             Ok(lan) => lan,
-            Err(why) => return eprintln!("skipped: no network namespaces here: {why}"),
+            Err(why) => return banyan_testkit::skip::report("namespaces", why),
         };
         // Connects to a port without a listener: each time one packet there and one back.
         let measure = || {
@@ -251,7 +251,7 @@ mod tests {
         };
         let good = measure();
         if let Err(why) = lan.make_bad(1, 0, 100) {
-            return eprintln!("skipped: no bad lines here: {why}");
+            return banyan_testkit::skip::report("netem", why);
         }
         let bad = measure();
         lan.mend();

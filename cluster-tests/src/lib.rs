@@ -22,7 +22,6 @@ pub mod file_server;
 pub mod http;
 pub mod invariant;
 pub mod lan;
-pub mod load;
 pub mod metrics;
 pub mod mqtt;
 pub mod network;

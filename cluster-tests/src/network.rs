@@ -177,7 +177,7 @@ mod tests {
     fn a_place_is_reached_until_its_link_is_cut_and_again_when_it_is_mended() {
         let mut place = match Place::new() {
             Ok(place) => place,
-            Err(why) => return eprintln!("skipped: no network namespaces here: {why}"),
+            Err(why) => return banyan_testkit::skip::report("namespaces", why),
         };
         let listener =
             std::net::TcpListener::bind((place.wan_address(), 0)).expect("the WAN has our address");

@@ -10,7 +10,8 @@ use std::{
 
 fn banyan(words: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_banyan"));
-    command.args(words).env_remove("RUST_LOG").stdin(Stdio::null());
+    // A profile of the user who runs the tests must not apply.
+    command.args(words).env("BANYAN_PROFILE", "").env_remove("RUST_LOG").stdin(Stdio::null());
     command
 }
 
@@ -62,7 +63,7 @@ fn a_disk_that_is_too_full_for_a_trial_is_refused_with_the_way_out() {
         Err(error) => format!("unshare: {error}"),
     };
     if ["unshare: ", "mount: "].iter().any(|program| said.starts_with(program)) {
-        return eprintln!("skipped, a disk needs root: {said}");
+        return banyan_testkit::skip::report("mount", said.trim());
     }
     let way_out = "64 MiB are needed: make room, or choose a folder on another disk with --data";
     assert!(said.starts_with("error: ") && said.contains(way_out), "{said}");

@@ -78,6 +78,7 @@ const FOREIGN: &[(&str, &[&str])] = &[
             "node/crates/storage",
             // Task-local storage for the current trace step.
             "node/crates/trace",
+            "node/crates/testkit",
             // Its signals.
             "node/crates/program",
             "node/crates/net",

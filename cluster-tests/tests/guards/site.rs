@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use banyan_proto::v1::admin_client::AdminClient;
 use banyan_proto::v1::{KeysQuestion, keys_answer, keys_question};
-use banyan_test_certificates::Factory;
+use banyan_testkit::certificates::Factory;
 use cluster_tests::binaries;
 use cluster_tests::cluster::{free_ports, is_ready};
 use cluster_tests::fault::Signal;

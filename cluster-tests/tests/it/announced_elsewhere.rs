@@ -3,6 +3,7 @@
 
 use std::time::{Duration, Instant};
 
+use banyan_testkit::wait::eventually;
 use cluster_tests::body;
 use cluster_tests::device::Reply;
 
@@ -19,15 +20,19 @@ impl Scl {
     async fn until(&self, path: &str, what: &str, is_so: impl Fn(&Reply) -> bool) -> (Reply, Duration) {
         let mut device = self.device("/m2m");
         let start = Instant::now();
-        loop {
+        let attempt = async || {
             let reply = device.retrieve(path).await.expect("an answer");
             if is_so(&reply) {
-                return (reply, start.elapsed());
+                return Ok(reply);
             }
-            let last = format!("{} {}", reply.status, String::from_utf8_lossy(&reply.body));
-            assert!(start.elapsed() < WITHIN, "{path}: {what}, but {last}\n{}", self.process.log());
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+            Err(format!(
+                "{path}: {what}, but {} {}\n{}",
+                reply.status,
+                String::from_utf8_lossy(&reply.body),
+                self.process.log()
+            ))
+        };
+        (eventually(WITHIN, attempt).await, start.elapsed())
     }
 }
 

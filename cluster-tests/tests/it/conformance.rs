@@ -150,17 +150,6 @@ fn report(deployment: &Deployment, results: &[CaseResult], took: Duration) -> Ve
     let cases =
         results.iter().map(|result| &result.case.name).collect::<std::collections::BTreeSet<_>>().len();
     println!("\n{}: {cases} cases, {counts:?}, {took:.1?}", deployment.name);
-    let started = Instant::now();
-    match deployment.harvest.check() {
-        Ok((documents, invalid)) => {
-            println!(
-                "{documents} XML documents validated, {} invalid, {:.1?}",
-                invalid.len(),
-                started.elapsed()
-            );
-            failures.extend(invalid);
-        }
-        Err(why) => println!("XML not validated: {why}"),
-    }
+    failures.extend(deployment.harvest.violations());
     failures
 }

@@ -69,7 +69,7 @@ fn cut_link(cut: Cut, killed: KilledProcess) {
     waiting(lasts + Duration::from_secs(420), || async move {
         match Place::new() {
             Ok(place) => run(place, cut, killed, lasts).await,
-            Err(why) => eprintln!("skipped: no network namespaces here: {why}"),
+            Err(why) => banyan_testkit::skip::report("namespaces", why),
         }
     });
 }

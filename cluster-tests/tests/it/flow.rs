@@ -6,11 +6,12 @@ mod newer_values;
 
 use std::time::Duration;
 
+use banyan_testkit::schema;
 use cluster_tests::body;
 use cluster_tests::cluster::Config;
 use cluster_tests::subscriber::Subscriber;
 
-use crate::support::{beside, check_schema, cluster, expect, refusal};
+use crate::support::{beside, cluster, expect, refusal};
 
 const GATEWAY: &str = "/m2m/scls/gateway";
 const OPERATOR: &str = "/m2m/applications/operator";
@@ -31,7 +32,7 @@ fn the_teaching_flow_works_through_both_edges() {
             201,
             operator.create("/m2m/applications", &body::application("operator", None)).await,
         );
-        check_schema("application", reply.text());
+        schema::assert_valid("application", reply.text());
         let location = reply.header("location").expect("a create answers where").to_owned();
         assert!(
             location.starts_with("http://") && location.ends_with(OPERATOR),
@@ -43,7 +44,7 @@ fn the_teaching_flow_works_through_both_edges() {
             201,
             gateway.create("/m2m/scls", &body::scl("gateway", "http://gateway.example.net:8181/m2m")).await,
         );
-        check_schema("scl", reply.text());
+        schema::assert_valid("scl", reply.text());
 
         let owner = [body::permission("owner", &["READ", "WRITE", "DELETE"], &[GATEWAY])];
         let own = body::permission("own", &["CREATE", "READ", "WRITE", "DELETE", "DISCOVER"], &[GATEWAY]);
@@ -59,13 +60,13 @@ fn the_teaching_flow_works_through_both_edges() {
                 )
                 .await,
         );
-        check_schema("accessRight", reply.text());
+        schema::assert_valid("accessRight", reply.text());
         let metering = format!("{rights}/metering");
 
         for device in ["heating", "meter"] {
             let xml = body::container(device, Some(&metering), Some(100));
             let reply = expect(device, 201, gateway.create(&format!("{GATEWAY}/containers"), &xml).await);
-            check_schema("container", reply.text());
+            schema::assert_valid("container", reply.text());
         }
         let meter = format!("{GATEWAY}/containers/meter/contentInstances");
         let subscription = body::subscription("watch", &subscriber.contact("/meter"));
@@ -74,7 +75,7 @@ fn the_teaching_flow_works_through_both_edges() {
             201,
             operator.create(&format!("{meter}/subscriptions"), &subscription).await,
         );
-        check_schema("subscription", reply.text());
+        schema::assert_valid("subscription", reply.text());
 
         for value in ["12.1", "12.4", "12.9"] {
             let reply = expect(
@@ -82,7 +83,7 @@ fn the_teaching_flow_works_through_both_edges() {
                 201,
                 gateway.create(&meter, &body::content_instance(None, value)).await,
             );
-            check_schema("contentInstance", reply.text());
+            schema::assert_valid("contentInstance", reply.text());
         }
         let received = subscriber
             .wait("/meter", Duration::from_secs(10), |all| {
@@ -96,9 +97,9 @@ fn the_teaching_flow_works_through_both_edges() {
         for notification in &received {
             assert_eq!(notification.status_code, "STATUS_OK");
             assert!(notification.subscription.ends_with(&format!("{meter}/subscriptions/watch")));
-            check_schema("notify", &notification.body);
+            schema::assert_valid("notify", &notification.body);
             if !notification.representation.is_empty() {
-                check_schema("the representation in a notify", &notification.representation);
+                schema::assert_valid("the representation in a notify", &notification.representation);
             }
         }
 
@@ -133,7 +134,7 @@ fn the_teaching_flow_works_through_both_edges() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         };
         assert_eq!(reply.status, 200, "the manufacturer reads: {}", reply.text());
-        check_schema("contentInstance", reply.text());
+        schema::assert_valid("contentInstance", reply.text());
         assert_eq!(cluster_tests::subscriber::contents(reply.text()), ["12.9"]);
         let content = format!("{latest}/content");
         let raw = manufacturer.request("GET", &content, &[("accept", "text/plain")], b"").await;
@@ -142,10 +143,10 @@ fn the_teaching_flow_works_through_both_edges() {
 
         for (path, device) in [("/m2m/scls/gateway", &mut gateway), (OPERATOR, &mut operator)] {
             let reply = expect(path, 200, device.retrieve(path).await);
-            check_schema(path, reply.text());
+            schema::assert_valid(path, reply.text());
         }
         let all = expect("the collection", 200, operator.retrieve(&meter).await);
-        check_schema("contentInstances", all.text());
+        schema::assert_valid("contentInstances", all.text());
         assert_eq!(body::element(all.text(), "currentNrOfInstances"), Some("3"));
     });
 }

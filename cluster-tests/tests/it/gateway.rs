@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use banyan_proto::v1::{ImportKeys, ProvisionedKey, RevokeKeys, keys_answer, keys_question};
-use banyan_test_certificates::Factory;
+use banyan_testkit::{certificates::Factory, wait::eventually};
 use cluster_tests::binaries;
 use cluster_tests::body;
 use cluster_tests::cluster::{Cluster, Config, free_ports, is_ready};
@@ -139,18 +139,11 @@ async fn until(
     what: &str,
     is_so: impl Fn(&Reply) -> bool,
 ) -> Reply {
-    let start = Instant::now();
-    loop {
-        let reply = read(&mut device, path).await;
-        if let Ok(reply) = &reply
-            && is_so(reply)
-        {
-            return reply.clone();
-        }
-        let last = reply.map(|reply| format!("{} {}", reply.status, String::from_utf8_lossy(&reply.body)));
-        assert!(start.elapsed() < WITHIN, "{path}: {what}, but {last:?}\n{}", gateway.process.log());
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    let attempt = async || match read(&mut device, path).await {
+        Ok(reply) if is_so(&reply) => Ok(reply),
+        last => Err(format!("{path}: {what}, but {last:?}\n{}", gateway.process.log())),
+    };
+    eventually(WITHIN, attempt).await
 }
 
 /// Waits until the gateway is registered and reachable: its scl exists at the NSCL, and the NSCL's at the gateway.

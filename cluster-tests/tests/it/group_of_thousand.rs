@@ -3,10 +3,11 @@
 
 use std::time::{Duration, Instant};
 
+use banyan_testkit::schema;
 use cluster_tests::body;
 use cluster_tests::cluster::Config;
 
-use crate::support::{alone, check_schema, cluster, create_all, expect};
+use crate::support::{alone, cluster, create_all, expect};
 
 const MEMBERS: usize = 1_000;
 /// The edge's deadline for one request.
@@ -36,7 +37,7 @@ fn a_thousand_members_and_an_unreachable_one_make_one_answer() {
             owner.create(&format!("{OWNER}/groups"), &body::group("all", "APPLICATION", &members)).await;
         let created = expect("the group", 201, created);
         eprintln!("group of {} members checked and created in {:?}", members.len(), start.elapsed());
-        check_schema("group", created.text());
+        schema::assert_valid("group", created.text());
         assert_eq!(body::element(created.text(), "currentNrOfMembers"), Some("1001"));
         assert_eq!(body::element(created.text(), "memberTypeValidated"), Some("false"));
 
@@ -57,7 +58,7 @@ fn a_thousand_members_and_an_unreachable_one_make_one_answer() {
                 reply.body.len()
             );
             assert!(took < DEADLINE, "{what} took {took:?}");
-            check_schema(what, reply.text());
+            schema::assert_valid(what, reply.text());
             let codes: Vec<&str> = body::elements(reply.text(), "statusCode").collect();
             assert_eq!(codes.len(), members.len());
             let expected = if created { "STATUS_CREATED" } else { "STATUS_OK" };

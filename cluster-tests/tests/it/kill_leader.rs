@@ -13,15 +13,24 @@ use rand::RngExt;
 
 use crate::support::{alone, application, cluster};
 
-/// The guarantee is two seconds, with the product's settings on a dedicated machine. A debug build on two shared cores
-/// with 32 writers gets more time, and the actual figure is printed.
-const GAP_MAX: Duration = Duration::from_secs(6);
+/// The longest time without a write that the manual promises.
+const PROMISED_GAP: Duration = Duration::from_secs(2);
+/// The same for 32 writers, which saturate a debug build on two cores.
+const SATURATED_GAP: Duration = Duration::from_secs(6);
 
 #[test]
 fn ten_kills_of_the_leader_lose_nothing() {
     let seed = Seed::of("kill_leader::ten_kills_of_the_leader_lose_nothing");
     let kills = value_of("BANYAN_KILLS", 10);
-    let writers = value_of("BANYAN_KILL_WRITERS", 32);
+    kill_leaders(seed, kills, value_of("BANYAN_KILL_WRITERS", 32), SATURATED_GAP);
+}
+
+#[test]
+fn a_failover_takes_less_than_two_seconds() {
+    kill_leaders(Seed::of("kill_leader::a_failover_takes_less_than_two_seconds"), 3, 2, PROMISED_GAP);
+}
+
+fn kill_leaders(seed: Seed, kills: u64, writers: u64, gap_max: Duration) {
     alone(Duration::from_secs(120 + 20 * kills), || async {
         let mut cluster = cluster(Config::default()).await;
         let (mut device, collection) = application(&cluster, "measured").await;
@@ -70,6 +79,6 @@ fn ten_kills_of_the_leader_lose_nothing() {
         );
         assert!(summary.acknowledged as u64 > kills * writers, "the writers got through between the kills");
         assert_eq!(refused, 0, "no write of these is wrong, so none is refused");
-        assert!(gap < GAP_MAX, "no write succeeded for {gap:?}");
+        assert!(gap < gap_max, "no write succeeded for {gap:?}");
     });
 }

@@ -4,10 +4,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use banyan_testkit::schema;
 use cluster_tests::body;
 use cluster_tests::cluster::Config;
 
-use crate::support::{alone, check_schema, cluster, create_all, expect};
+use crate::support::{alone, cluster, create_all, expect};
 
 const MEMBERS: usize = 2_500;
 const OWNER: &str = "/m2m/applications/owner";
@@ -42,7 +43,7 @@ fn a_long_collection_is_listed_to_its_end() {
                 assert_eq!(reply.header("content-length"), None);
                 assert!(reply.header("etag").is_some());
             }
-            check_schema(collection, xml.text());
+            schema::assert_valid(collection, xml.text());
             let json: serde_json::Value = serde_json::from_slice(&json.body).expect("a whole document");
             let name = collection.rsplit('/').next().expect("a path");
             let list = format!("{}Collection", name.trim_end_matches('s'));

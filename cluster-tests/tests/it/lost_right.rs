@@ -5,6 +5,7 @@
 use std::time::{Duration, Instant};
 
 use banyan_http::{AnswerBody, Client, ClientConfig};
+use banyan_testkit::wait::eventually;
 use bytes::Bytes;
 use cluster_tests::body;
 use cluster_tests::cluster::{Cluster, Config};
@@ -176,11 +177,11 @@ fn a_lost_right_ends_a_subscription_that_sleeps() {
 
 /// Waits until all replicas of all shards sleep, in a cluster of any size.
 async fn wait_asleep(cluster: &Cluster) {
-    let start = Instant::now();
-    while cluster.asleep().await != cluster.shards() * REPLICAS as u64 {
-        assert!(start.elapsed() < WITHIN, "{} replicas sleep", cluster.asleep().await);
-        sleep(POLL).await;
-    }
+    let attempt = async || match cluster.asleep().await {
+        asleep if asleep == cluster.shards() * REPLICAS as u64 => Ok(()),
+        asleep => Err(format!("only {asleep} replicas sleep")),
+    };
+    eventually(WITHIN, attempt).await;
 }
 
 /// The leaders of the subscription and of the stream cannot see the change in a replica of their own: only the message to

@@ -81,7 +81,7 @@ fn run(cuts: u64) {
     let mut mounted = match first {
         Ok(mounted) => Some(mounted),
         Err(reason) => {
-            eprintln!("power cuts are not tested here: {reason}");
+            banyan_testkit::skip::report("loop", reason);
             return;
         }
     };

@@ -4,13 +4,13 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use banyan_testkit::wait::until_async;
 use cluster_tests::binaries;
 use cluster_tests::cluster::{Cluster, Config};
 use cluster_tests::device::Device;
 use cluster_tests::disk::{Disk, Failure};
 use cluster_tests::invariant::instances;
 use cluster_tests::oracle::{Answer, Write, Writer, Writers, longest_gap, stored_within};
-use cluster_tests::process::POLL;
 use cluster_tests::repeat::Seed;
 use cluster_tests::small_disk::SmallDisk;
 use tokio::time::sleep;
@@ -239,7 +239,7 @@ fn a_node_whose_disk_is_full_leaves_the_others_to_it_and_comes_back() {
         let mut cluster = Cluster::prepare(binaries::build(), config);
         let small = match SmallDisk::new(&cluster.data(0), 96 << 20) {
             Ok(small) => small,
-            Err(why) => return eprintln!("skipped: no disk can be filled here: {why}"),
+            Err(why) => return banyan_testkit::skip::report("mount", why),
         };
         cluster.start_all();
         cluster.wait_ready().await;
@@ -320,15 +320,17 @@ async fn number(cluster: &Cluster, node: usize) -> u64 {
 
 /// Waits until `/readyz` of a node reports this reason.
 async fn not_ready(cluster: &Cluster, node: usize, why: &str) {
-    until(why, async || {
+    until_async(why, async || {
         readiness(cluster, node).await.is_some_and(|(status, text)| status == 503 && text.contains(why))
     })
     .await;
 }
 
 async fn ready_again(cluster: &Cluster, node: usize) {
-    until("ready again", async || readiness(cluster, node).await.is_some_and(|(status, _)| status == 200))
-        .await;
+    until_async("ready again", async || {
+        readiness(cluster, node).await.is_some_and(|(status, _)| status == 200)
+    })
+    .await;
 }
 
 async fn readiness(cluster: &Cluster, node: usize) -> Option<(u16, String)> {
@@ -341,7 +343,7 @@ async fn readiness(cluster: &Cluster, node: usize) -> Option<(u16, String)> {
 /// Waits until all other nodes see another leader for every shard.
 async fn leads_nothing(cluster: &Cluster, node: usize) {
     let others: Vec<usize> = (0..cluster.len()).filter(|other| *other != node).collect();
-    until("no leadership is left", async || {
+    until_async("no leadership is left", async || {
         let mut groups = BTreeSet::new();
         for other in &others {
             let Ok(status) = cluster.status(*other).await else { return false };
@@ -351,14 +353,6 @@ async fn leads_nothing(cluster: &Cluster, node: usize) {
         groups.len() == cluster.shards() as usize + 2
     })
     .await;
-}
-
-async fn until(what: &str, condition: impl AsyncFn() -> bool) {
-    let until = Instant::now() + PATIENCE;
-    while !condition().await {
-        assert!(Instant::now() < until, "waited in vain: {what}");
-        sleep(POLL).await;
-    }
 }
 
 /// Returns the term of each group.

@@ -1,11 +1,13 @@
 //! Support for all tests of this binary: their share of the machine, a time limit, and a few requests that must
 //! succeed.
 
-use std::path::Path;
-use std::process::{Command, Stdio};
+use std::fs::File;
+use std::io::Write;
 use std::sync::Mutex;
+use std::thread;
 use std::time::{Duration, Instant};
 
+use banyan_testkit::{schema, wait::eventually};
 use cluster_tests::binaries;
 use cluster_tests::body;
 use cluster_tests::cluster::{Cluster, Config};
@@ -51,9 +53,25 @@ fn run<F: Future<Output = ()>>(shares: u32, limit: Duration, test: impl FnOnce()
         .expect("a runtime");
     runtime.block_on(async {
         let _shares = acquire(shares).await;
+        let start = Instant::now();
         // When the limit is reached, the test's future is dropped, and with it its cluster, which kills its processes.
         assert!(tokio::time::timeout(limit, test()).await.is_ok(), "the test took longer than {limit:?}");
+        record_time(shares, start.elapsed());
     });
+}
+
+/// Appends the test's duration without its wait for the machine, its shares and its name to `target/tmp/test-times.tsv`.
+fn record_time(shares: u32, duration: Duration) {
+    let line = format!(
+        "{:.1}\t{shares}\t{}\n",
+        duration.as_secs_f64(),
+        thread::current().name().unwrap_or_default()
+    );
+    let file = File::options()
+        .create(true)
+        .append(true)
+        .open(concat!(env!("CARGO_TARGET_TMPDIR"), "/test-times.tsv"));
+    file.and_then(|mut file| file.write_all(line.as_bytes())).expect("the target directory is writable");
 }
 
 /// Waits for shares. In a queue a test that runs alone would hold up all later ones until the machine is free; here they
@@ -73,11 +91,10 @@ pub(crate) async fn cluster(config: Config) -> Cluster {
 
 /// Waits until a program that has just been started accepts connections.
 pub(crate) async fn wait_for_listener(process: &Process, address: &str) {
-    let start = Instant::now();
-    while TcpStream::connect(address).await.is_err() {
-        assert!(start.elapsed() < LISTENER_WAIT, "nobody listens at {address}:\n{}", process.log());
-        sleep(SHARES_AGAIN).await;
-    }
+    let attempt = async || {
+        TcpStream::connect(address).await.map_err(|error| format!("{address}: {error}\n{}", process.log()))
+    };
+    eventually(LISTENER_WAIT, attempt).await;
 }
 
 /// Returns the response to a request that must have this status.
@@ -121,30 +138,11 @@ pub(crate) async fn create_all(
     join_all(creators).await;
 }
 
-/// Checks a representation against the official schema, if the checker is available.
-pub(crate) fn check_schema(what: &str, xml: &str) {
-    let checker = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/tools/xsd-check");
-    let xmllint =
-        Command::new("xmllint").arg("--version").stdout(Stdio::null()).stderr(Stdio::null()).status();
-    if !checker.exists() || xmllint.is_err() {
-        eprintln!("{what}: not checked against the schema: no ../shared/tools/xsd-check or no xmllint here");
-        return;
-    }
-    let file = tempfile::NamedTempFile::new().expect("a temporary file");
-    std::fs::write(file.path(), xml).expect("the temporary file can be written");
-    let output = Command::new(&checker).arg(file.path()).output().expect("the checker can be run");
-    assert!(
-        output.status.success(),
-        "{what} is not valid:\n{}\n{xml}",
-        String::from_utf8_lossy(&output.stdout)
-    );
-}
-
 /// Returns errorInfo/additionalInfo of a refusal, after checking its status name and schema.
 #[track_caller]
 pub(crate) fn refusal(what: &str, status_code: &str, reply: &Reply) -> String {
     let text = reply.text();
     assert_eq!(body::element(text, "statusCode"), Some(status_code), "{what}: {text}");
-    check_schema(what, text);
+    schema::assert_valid(what, text);
     body::element(text, "additionalInfo").unwrap_or_default().to_owned()
 }

@@ -14,7 +14,7 @@ use super::uplink::{MidConnectFuture, MidConnector, tcp};
 use aws_lc_rs::key_wrap::{AES_256, AesKek, KeyWrap};
 use banyan_codec::Limits;
 use banyan_http::response;
-use banyan_member::clock;
+use banyan_member::{clock, task};
 use banyan_model::{
     Body, StatusCode, Timestamp, Value,
     security::{KEY_OCTETS, KeyRef, M2mNodeId, PskIdentity},
@@ -235,7 +235,7 @@ pub(super) async fn post(
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
     // The driver ends with this function.
     let mut driver = JoinSet::new();
-    banyan_member::task::spawn_in(&mut driver, connection);
+    task::spawn_in(&mut driver, connection);
     let (head, body) = sender.send_request(request).await.map_err(io::Error::other)?.into_parts();
     let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await.map_err(io::Error::other)?;
     Ok(http::Response::from_parts(head, body.to_bytes()))

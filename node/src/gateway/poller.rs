@@ -11,7 +11,7 @@
 use super::{backoff::Backoff, nscl::Nscl};
 use banyan_codec::{Limits, Style, response_notify_body};
 use banyan_http::{self as binding, ReceivedChannelRequest, asked};
-use banyan_member::request::Desk;
+use banyan_member::{request::Desk, task};
 use banyan_model::{Body, Method, RequestPrimitive, ResponsePrimitive, StatusCode, value::Struct};
 use std::{
     sync::Arc,
@@ -54,7 +54,7 @@ pub(super) async fn run(nscl: Arc<Nscl>, doubts: Arc<Notify>) {
                 let Body::Message(message) = body else { continue };
                 let Ok(place) = Arc::clone(&room).acquire_owned().await else { return };
                 let nscl = Arc::clone(&nscl);
-                banyan_member::task::spawn_in(&mut under_way, async move {
+                task::spawn_in(&mut under_way, async move {
                     carry_out(&nscl, &message).await;
                     drop(place);
                 });

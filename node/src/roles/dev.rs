@@ -21,6 +21,7 @@ use banyan_member::{
     directory::FoundingSettings,
     node::{self, Node, RunError, StartError},
     security::{Keys, KeysError},
+    task,
 };
 use banyan_model::security::M2mNodeId;
 use banyan_program::{error_chain::causes, output, signals};
@@ -317,11 +318,11 @@ async fn serve(arguments: &Arguments, folder: &Path, stop: impl Future<Output = 
         readiness.push(node.readiness());
         keys.push(node.keys());
         let stopped = stopped();
-        banyan_member::task::spawn_in(&mut nodes, async move { Ok(node.run(stopped).await?) });
+        task::spawn_in(&mut nodes, async move { Ok(node.run(stopped).await?) });
     }
     let mut edges = JoinSet::new();
     let (end_edge, edge_ended) = watch::channel(false);
-    banyan_member::task::spawn_in(&mut edges, async move {
+    task::spawn_in(&mut edges, async move {
         let mut ended = edge_ended;
         let ended = async move {
             // A dropped sender counts as a stop, too.
@@ -348,7 +349,7 @@ async fn serve(arguments: &Arguments, folder: &Path, stop: impl Future<Output = 
         let while_it_runs = ended();
         let keys = keys.clone();
         let address = arguments.gateway;
-        banyan_member::task::spawn_in(&mut gateways, async move {
+        task::spawn_in(&mut gateways, async move {
             tokio::select! {
                 () = before => return Ok(()),
                 imported = provisioning.import(&keys) => imported?,

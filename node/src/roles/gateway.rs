@@ -21,6 +21,7 @@ use banyan_member::{
     admin::{self, Probe},
     config::ConfigError,
     node::{self, Node, RunError, StartError},
+    task,
 };
 use banyan_metrics::Page;
 use banyan_net::mid::{ConnectorConfig, PskConnector, PskError};
@@ -204,8 +205,8 @@ pub async fn serve(
     let [leaving, ending, stopping, closing] = [(); 4].map(|()| watch::Sender::new(false));
     let probe =
         Arc::new(GatewayProbe { node: node.probe(), edge: counted, status: status.clone(), uplink: key });
-    let admin = admin_listener
-        .map(|listener| banyan_member::task::spawn(admin::serve(listener, probe, closing.subscribe())));
+    let admin =
+        admin_listener.map(|listener| task::spawn(admin::serve(listener, probe, closing.subscribe())));
     let mut node = spawn(node.run(set_or_closed(&stopping)));
     let mut dia_part = spawn(edge.serve(set_or_closed(&ending)));
     let leave_signal = set_or_closed(&leaving);
@@ -262,7 +263,7 @@ type Part = JoinSet<Result<(), GatewayError>>;
 
 fn spawn<E: Into<GatewayError>>(part: impl Future<Output = Result<(), E>> + Send + 'static) -> Part {
     let mut set = JoinSet::new();
-    banyan_member::task::spawn_in(&mut set, async move { part.await.map_err(Into::into) });
+    task::spawn_in(&mut set, async move { part.await.map_err(Into::into) });
     set
 }
 

@@ -9,7 +9,7 @@ use banyan_http::identity::{device_key, device_password};
 use banyan_program::clock;
 use banyan_proto::v1::keys_question::Kind;
 use banyan_proto::v1::{CreateToken, ImportKeys, ProvisionedKey, RevokeKeys, RevokeToken};
-use banyan_test_certificates::{Factory, alt_names};
+use banyan_testkit::certificates::{Factory, alt_names};
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
 use cluster_tests::certificates::tls_client;
 use data_encoding::HEXLOWER;

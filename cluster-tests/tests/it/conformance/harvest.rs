@@ -1,9 +1,8 @@
 //! Collects the XML documents that cases receive, a few of each structure, and validates them with the official schemas
 //! at the end.
 
+use banyan_testkit::schema;
 use std::collections::BTreeMap;
-use std::path::Path;
-use std::process::Command;
 
 use parking_lot::Mutex;
 
@@ -71,40 +70,11 @@ impl Harvest {
         }
     }
 
-    /// Validates all documents; returns their number and the validator's messages. `Err`: the reason why they were not
-    /// validated.
-    pub(crate) fn check(&self) -> Result<(usize, Vec<String>), String> {
-        let checker = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/tools/xsd-check");
-        if !checker.exists() {
-            return Err(format!("{} is not there", checker.display()));
-        }
-        let folder = tempfile::tempdir().map_err(|e| e.to_string())?;
-        let mut files = Vec::new();
-        for body in self.documents.lock().values().flatten() {
-            let file = folder.path().join(format!("{:04}.xml", files.len()));
-            std::fs::write(&file, body).map_err(|e| e.to_string())?;
-            files.push(file);
-        }
-        let output = Command::new(&checker).args(&files).output().map_err(|e| e.to_string())?;
-        let words = String::from_utf8_lossy(&output.stdout).into_owned();
-        match output.status.code() {
-            Some(0) => Ok((files.len(), Vec::new())),
-            Some(1) => {
-                let mut invalid: Vec<String> = Vec::new();
-                for line in words.lines().filter(|line| !line.ends_with("> valid")) {
-                    match invalid.last_mut() {
-                        Some(last) if line.starts_with(' ') => last.push_str(&format!("\n{line}")),
-                        _ => {
-                            let file = line.split(':').next().unwrap_or_default();
-                            let text = std::fs::read_to_string(file).unwrap_or_default();
-                            invalid.push(format!("{line}\n  {text}"));
-                        }
-                    }
-                }
-                Ok((files.len(), invalid))
-            }
-            _ => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
-        }
+    /// Returns the validator's message for each invalid document.
+    pub(crate) fn violations(&self) -> Vec<String> {
+        let documents = self.documents.lock();
+        let documents = documents.values().flatten().enumerate();
+        schema::violations(schema::V2, documents.map(|(index, body)| (format!("{index:04}"), body.as_ref())))
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use banyan_testkit::wait::{eventually, until_async};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use cluster_tests::cluster::{Cluster, Config};
 use cluster_tests::cwmp_box::{self, CwmpBox, Effect};
@@ -191,15 +192,11 @@ async fn next_request(edge: &Edge, session: &Reply) -> u16 {
 }
 
 async fn until_status(edge: &Edge, user: &str, password: &str, expected: u16) {
-    let until = Instant::now() + PATIENCE;
-    loop {
-        let status = inform(edge, user, password).await.status;
-        if status == expected {
-            return;
-        }
-        assert!(Instant::now() < until, "{user} still gets {status}");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    let attempt = async || match inform(edge, user, password).await.status {
+        status if status == expected => Ok(()),
+        status => Err(format!("{user} gets {status} and not {expected}")),
+    };
+    eventually(PATIENCE, attempt).await;
 }
 
 /// Returns the status with which a device reads its own scl over HTTP.
@@ -211,18 +208,14 @@ async fn data_status(edge: &Edge, user: &str) -> u16 {
 }
 
 async fn until_data_status(edge: &Edge, user: &str, expected: u16) {
-    let until = Instant::now() + PATIENCE;
-    while data_status(edge, user).await != expected {
-        assert!(Instant::now() < until, "{user} does not get {expected}");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    let attempt = async || match data_status(edge, user).await {
+        status if status == expected => Ok(()),
+        status => Err(format!("{user} gets {status} and not {expected}")),
+    };
+    eventually(PATIENCE, attempt).await;
 }
 
 /// Waits until the device `a` can no longer log in. It tries OMA DM, because an Inform would replace an open TR-069 session.
 async fn until_rejected(edge: &Edge, password: &str) {
-    let until = Instant::now() + PATIENCE;
-    while oma_dm::logs_in(edge, password).await {
-        assert!(Instant::now() < until, "the device can still log in");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    until_async("the device is rejected", async || !oma_dm::logs_in(edge, password).await).await;
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use banyan_testkit::wait::eventually;
 use cluster_tests::body::element;
 use cluster_tests::cwmp_box::{self, CwmpBox, Effect, Kind, Parameter};
 use cluster_tests::device::Device;
@@ -211,15 +212,11 @@ fn mgmt_obj(id: &str, original: &str) -> String {
 
 /// Waits until a resource below the device's mgmtObjs has this element with this text.
 async fn wait_for_element(application: &mut Device, resource: &str, name: &str, text: &str) {
-    let until = std::time::Instant::now() + PATIENCE;
-    loop {
-        let actual = element_of(application, resource, name).await;
-        if actual == text {
-            return;
-        }
-        assert!(std::time::Instant::now() < until, "{resource}: {name} is still {actual:?}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    let attempt = async || match element_of(application, resource, name).await {
+        actual if actual == text => Ok(()),
+        actual => Err(format!("{resource}: {name} is still {actual:?}")),
+    };
+    eventually(PATIENCE, attempt).await;
 }
 
 /// Waits until a resource below the device's mgmtObjs has an element of this name, and returns its text.

@@ -31,7 +31,7 @@ impl Proxy {
             .into_iter()
             .find(|path| std::path::Path::new(path).exists());
         let Some(program) = program else {
-            eprintln!("skipped: there is no nginx here (apt-get install nginx-light)");
+            banyan_testkit::skip::report("nginx", "apt-get install nginx-light");
             return None;
         };
         let folder = tempfile::tempdir().expect("a temporary folder");

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use banyan_test_certificates::Factory;
+use banyan_testkit::certificates::Factory;
 use cluster_tests::body;
 use cluster_tests::certificates::tls_client;
 use cluster_tests::cluster::{Cluster, Config, free_ports};

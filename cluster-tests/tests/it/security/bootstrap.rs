@@ -1,7 +1,7 @@
 //! Bootstraps with OpenSSL: the exported key is the root key (docs/standard/security.md 8, tests 2 and 11).
 
 use banyan_proto::v1::{ListKeys, ListedNode, keys_answer, keys_question};
-use banyan_test_certificates::Factory;
+use banyan_testkit::{certificates::Factory, schema};
 use cluster_tests::body;
 use cluster_tests::certificates::openssl_options;
 use cluster_tests::cluster::{Cluster, Config};
@@ -10,7 +10,7 @@ use super::LIMIT;
 use super::certificates::CERTIFICATE_REVOKED;
 use super::peer::{self, Peer, exported};
 use super::provisioned::{self, BOOTSTRAP, BOOTSTRAP_LABEL, Psk, connect, kmr};
-use crate::support::{beside, check_schema, cluster};
+use crate::support::{beside, cluster};
 
 async fn with_devices(factory: &Factory) -> Cluster {
     cluster(Config { keys: true, devices: Some(factory.folder()), ..Config::default() }).await
@@ -48,7 +48,7 @@ fn what_openssl_exports_at_a_bootstrap_makes_its_service_connection() {
             let result = peer.ask(BOOTSTRAP, "");
             let (status, answer) = result.unwrap_or_else(|output| panic!("{version}: no answer\n{output}"));
             assert_eq!(status, 200, "{version}: {answer}");
-            check_schema("bootstrapParamSet", &answer);
+            schema::assert_valid("bootstrapParamSet", &answer);
             let of = |name: &str| body::element(&answer, name).map(str::to_ascii_lowercase);
             assert_eq!(of("securityM2MNodeId"), Some(peer::hex(&id)), "{answer}");
             assert_eq!(of("securityKmrIndex"), Some((index + 1).to_string()), "{answer}");

@@ -1,6 +1,6 @@
 //! Certificates that do not belong to a device, at every listener that requires one: the alert for each.
 
-use banyan_test_certificates::{Factory, alt_names};
+use banyan_testkit::certificates::{Factory, alt_names};
 use cluster_tests::certificates::openssl_options;
 use cluster_tests::cluster::Config;
 use rcgen::{ExtendedKeyUsagePurpose, date_time_ymd};

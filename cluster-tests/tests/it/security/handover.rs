@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use banyan_net::mid::{ConnectorConfig, PskConnector};
-use banyan_test_certificates::Factory;
+use banyan_testkit::certificates::Factory;
 use cluster_tests::certificates::tls_client;
 use cluster_tests::cluster::{Cluster, Config};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

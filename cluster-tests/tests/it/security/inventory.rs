@@ -3,10 +3,13 @@
 //! master secret. docs/security.md has the table.
 
 use std::collections::BTreeSet;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use banyan_net::mid::{SUITES, SUITES_1_3};
-use banyan_test_certificates::{Factory, alt_names};
+use banyan_testkit::{
+    certificates::{Factory, alt_names},
+    skip::has_program,
+};
 use cluster_tests::certificates::openssl_options;
 use cluster_tests::cluster::Config;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -32,7 +35,7 @@ type OfferedSuites = BTreeSet<(String, String)>;
 
 #[test]
 fn listeners_offer_what_is_listed_and_nothing_else() {
-    if !peer::are_here() || !sslscan_is_here() {
+    if !peer::are_here() || !has_program("sslscan", "sslscan") {
         return;
     }
     beside(LIMIT, || async {
@@ -65,7 +68,7 @@ fn listeners_offer_what_is_listed_and_nothing_else() {
 
 #[test]
 fn nodes_offer_mutual_tls_and_nothing_else() {
-    if !peer::are_here() || !sslscan_is_here() {
+    if !peer::are_here() || !has_program("sslscan", "sslscan") {
         return;
     }
     beside(LIMIT, || async {
@@ -93,15 +96,6 @@ fn nodes_offer_mutual_tls_and_nothing_else() {
         let _ = socket.read_to_end(&mut answer).await;
         assert!(answer.is_empty() || answer[0] == 21, "plain text is answered: {answer:?}");
     });
-}
-
-fn sslscan_is_here() -> bool {
-    let status =
-        Command::new("sslscan").arg("--version").stdout(Stdio::null()).stderr(Stdio::null()).status();
-    if status.is_err() {
-        eprintln!("skipped: there is no sslscan here");
-    }
-    status.is_ok()
 }
 
 fn owned<'a>(all: impl IntoIterator<Item = (&'a str, &'a str)>) -> OfferedSuites {

@@ -5,6 +5,7 @@ use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use banyan_testkit::skip::has_program;
 use cluster_tests::process::POLL;
 use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use parking_lot::Mutex;
@@ -12,20 +13,9 @@ use parking_lot::Mutex;
 /// Time limit for a handshake or a response on a busy machine.
 const WITHIN: Duration = Duration::from_secs(15);
 
-/// Returns true if both programs are installed; prints a message if not.
+/// Returns true if both programs are installed; reports a skip if not.
 pub(super) fn are_here() -> bool {
-    ["openssl", "gnutls-cli"].iter().all(|program| {
-        let is_installed = Command::new(program)
-            .arg(if *program == "openssl" { "version" } else { "--version" })
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .status()
-            .is_ok();
-        if !is_installed {
-            eprintln!("skipped: there is no {program} here");
-        }
-        is_installed
-    })
+    has_program("openssl", "openssl") && has_program("gnutls-cli", "gnutls-bin")
 }
 
 /// A running client. Dropping it kills it.

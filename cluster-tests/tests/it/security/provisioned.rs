@@ -2,12 +2,12 @@
 
 use aws_lc_rs::key_wrap::{AES_256, AesKek, KeyWrap};
 use banyan_proto::v1::{ImportKeys, ProvisionedKey, RevokeKeys, keys_answer, keys_question};
+use banyan_testkit::schema;
 use cluster_tests::body;
 use cluster_tests::cluster::Cluster;
 use rand::RngExt;
 
 use super::peer::{Peer, hex, unhex};
-use crate::support::check_schema;
 
 pub(super) const CONNECTION_LABEL: &str = "EXPORTER-ETSI-TC-M2M-Connection";
 pub(super) const BOOTSTRAP_LABEL: &str = "EXPORTER-ETSI-TC-M2M-Bootstrap";
@@ -97,7 +97,7 @@ pub(super) fn connect(what: &str, peer: &mut Peer, kmr: &Psk) -> ServiceConnecti
         peer.ask(CONNECT, "").unwrap_or_else(|output| panic!("{what}: no answer\n{output}"));
     assert_eq!(status, 200, "{what}: {answer}");
     assert!(answer.contains("<m2m:connectionParamSet "), "{what}: {answer}");
-    check_schema("connectionParamSet", &answer);
+    schema::assert_valid("connectionParamSet", &answer);
     let text =
         |name: &str| body::element(&answer, name).unwrap_or_else(|| panic!("{what}: {name}: {answer}"));
     let connection: u64 = text("securityConnectionId").parse().expect("a number");

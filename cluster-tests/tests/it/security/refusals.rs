@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use banyan_test_certificates::Factory;
+use banyan_testkit::certificates::Factory;
 use cluster_tests::body;
 use cluster_tests::cluster::{Cluster, Config};
 use cluster_tests::process::POLL;

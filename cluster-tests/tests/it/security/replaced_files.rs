@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use banyan_net::tls::ClientConfig;
-use banyan_test_certificates::Factory;
+use banyan_testkit::certificates::Factory;
 use cluster_tests::certificates::{openssl_options, tls_client};
 use cluster_tests::cluster::{Cluster, Config};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

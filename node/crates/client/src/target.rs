@@ -5,7 +5,6 @@ use banyan_model::{
     path::Slot,
     placement::{Extent, Shard},
 };
-use futures_util::StreamExt;
 
 /// Place where a question is answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -3,7 +3,7 @@
 use std::{future::Future, time::Duration};
 use tokio::time::Instant;
 
-/// While a node owes answers for longer than that, one of the requests that wait for it asks another replica this often
+/// While a node's responses are overdue, one of the requests that wait for it asks another replica this often
 /// whether somebody else leads by now.
 pub(crate) const LEADER_CHECK: Duration = Duration::from_millis(50);
 

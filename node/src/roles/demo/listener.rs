@@ -2,6 +2,7 @@
 
 use banyan_codec::{Expect, Format, Limits, decode};
 use banyan_http::{Response, Server, Service};
+use banyan_member::task;
 use banyan_model::{Body, Representation, Value};
 use banyan_net::Peer;
 use bytes::Bytes;
@@ -43,7 +44,7 @@ impl Listener {
         let address = listener.local_addr()?;
         let (sender, received) = mpsc::channel(WAITING_MAX);
         let server = Server::default().serve(listener, Desk { sender }, future::pending());
-        Ok(Listener { address, received, server: banyan_member::task::spawn(server) })
+        Ok(Listener { address, received, server: task::spawn(server) })
     }
 
     /// The URI for a subscription's contact.

@@ -19,7 +19,7 @@ use std::{
 use tokio::{
     net::TcpListener,
     sync::{mpsc, watch},
-    time::{Instant, timeout},
+    time::Instant,
 };
 use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
 use tonic::{Request, Response, Status, Streaming};
@@ -148,7 +148,7 @@ impl Cluster {
     pub(crate) async fn client_with(&self, config: Config) -> Client {
         let client = Client::new(config).expect("a sound configuration");
         // Nodes are asked in turn until the leader is found, so a request discovers which ones are up.
-        until(|| client.ready()).await;
+        banyan_testkit::wait::until("the client is ready", || client.ready()).await;
         tokio::time::sleep(Duration::from_millis(200)).await;
         client
     }
@@ -171,15 +171,6 @@ pub(crate) fn map(epoch: u64, cluster: u64, addresses: &[String], count: u64) ->
         settings: Some(v1::Settings { scl_base: "/m2m".to_owned(), ..Default::default() }),
         ..Default::default()
     }
-}
-
-pub(crate) async fn until(condition: impl Fn() -> bool) {
-    let waiting = async {
-        while !condition() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    timeout(Duration::from_secs(10), waiting).await.expect("the condition never held");
 }
 
 pub(crate) fn request(by: &str, method: Method) -> RequestPrimitive {

@@ -7,7 +7,8 @@ use banyan_client::{Client, Config, RequestError, observe::Observation};
 use banyan_model::{
     Body, Entity, Method, Path, Representation, ResourceType, ResponsePrimitive, StatusCode, Value,
 };
-use cluster::{Act, Cluster, Seen, done_but, map, request, until, within, write};
+use banyan_testkit::wait::until;
+use cluster::{Act, Cluster, Seen, done_but, map, request, within, write};
 use futures_util::{StreamExt, future::join_all, stream};
 use std::{
     collections::BTreeSet,
@@ -82,7 +83,7 @@ async fn a_change_of_leaders_is_followed() {
         let client = client.clone();
         async move { ask(&client, "during").await }
     });
-    until(|| asked(&cluster, "during").len() >= 3).await;
+    until("the request is repeated", || asked(&cluster, "during").len() >= 3).await;
     cluster.state().leader = 1;
     assert_eq!(late.await.expect("no panic"), "created by node 1");
 }
@@ -140,7 +141,7 @@ async fn requests_at_a_frozen_leader_go_to_the_next_one_soon_after_its_election(
         .collect();
     // The others know of no other leader yet.
     let checks = || cluster.state().seen.iter().filter(|seen| seen.by != "before" && seen.node != 2).count();
-    until(|| checks() >= REQUESTS + 3).await;
+    until("the leader is checked", || checks() >= REQUESTS + 3).await;
     assert!(checks() < 2 * REQUESTS, "one request asks for all that wait");
     cluster.state().leader = 3;
     let elected = Instant::now();
@@ -301,7 +302,7 @@ async fn memory_is_bounded_by_refusing() {
             tokio::spawn(async move { client.submit(write(name), within(1_000)).await })
         })
         .into();
-    until(|| cluster.state().seen.len() >= 3).await;
+    until("three requests arrive", || cluster.state().seen.len() >= 3).await;
     let began = Instant::now();
     assert_eq!(ask(&client, "third").await, "busy");
     assert!(began.elapsed() < Duration::from_millis(500), "refused at once");
@@ -364,7 +365,7 @@ async fn newer_maps_are_followed_and_others_ignored() {
     newer.members.retain(|member| member.node != 2);
     newer.shards.iter_mut().for_each(|shard| shard.replicas.retain(|node| *node != 2));
     cluster.publish(newer);
-    until(|| epoch() == Some(5)).await;
+    until("the map has epoch 5", || epoch() == Some(5)).await;
     cluster.state().leader = 3;
     assert_eq!(ask(&client, "after").await, "created by node 3");
     assert!(!asked(&cluster, "after").contains(&2), "no member any more");
@@ -377,7 +378,7 @@ async fn newer_maps_are_followed_and_others_ignored() {
         assert_eq!(epoch(), Some(5));
     }
     cluster.publish(map(6, 7, &cluster.addresses, 1));
-    until(|| epoch() == Some(6)).await;
+    until("the map has epoch 6", || epoch() == Some(6)).await;
 }
 
 fn v1_without_shards(epoch: u64, cluster: &Cluster) -> banyan_proto::v1::DirectoryState {

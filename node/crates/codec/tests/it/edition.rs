@@ -1,9 +1,6 @@
 //! V1.1.1 documents are valid by that edition's schemas, and can be read back, except for the additions of V2.1.1.
 
-use crate::{
-    sample::{self, Extent},
-    schema_check::validate_in,
-};
+use crate::sample::{self, Extent};
 use banyan_codec::{Edition, Expect, Format, Limits, Style, decode, encode_body};
 use banyan_model::{
     Body, Content, Representation, ResourceType, Value,
@@ -11,6 +8,7 @@ use banyan_model::{
     time::XsdDuration,
     value::{ContentForm, Struct},
 };
+use banyan_testkit::schema;
 use bytes::Bytes;
 
 const V1_XML: Style = Style { format: Format::Xml, edition: Edition::V1 };
@@ -57,7 +55,7 @@ fn full_and_minimal_xml_of_every_v1_type_is_valid_by_the_v1_schemas() {
             documents.push((format!("{}-{suffix}", message.root_element), document));
         }
     }
-    validate_in("v111", documents.iter().map(|(name, text)| (name.clone(), text.as_ref())));
+    schema::assert_all_valid(schema::V1, documents.iter().map(|(name, text)| (name.clone(), text.as_ref())));
 }
 
 #[test]

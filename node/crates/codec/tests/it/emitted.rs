@@ -1,10 +1,7 @@
 //! Representations that the SCL emits are schema-valid, for every type: created with the fewest and with all permitted
 //! attributes, updated, executed, then retrieved and written.
 
-use crate::{
-    every_type::{World, minimal, value},
-    schema_check::validate,
-};
+use crate::every_type::{World, minimal, value};
 use banyan_codec::{
     Expect, Format, Limits, ResponseNotify, decode, encode_representation, error_info, response_notify,
 };
@@ -12,6 +9,7 @@ use banyan_model::{
     Body, Method, Representation, ResourceType, StatusCode,
     tables::{AttributeDef, Category, Mode, TYPES},
 };
+use banyan_testkit::schema;
 
 /// Returns everything that this request may contain, except for two things that no document can have: exclusive
 /// alternatives together, and a value for a pattern that matches none (node/crates/model/tables/README.md, doubt 6).
@@ -78,7 +76,7 @@ fn what_is_shown_of_every_type_keeps_the_schema() {
         documents.push((name.clone(), xml));
     }
     assert!(documents.len() > 150, "{} representations", documents.len());
-    validate(documents.iter().map(|(name, xml)| (name.clone(), xml.as_ref())));
+    schema::assert_all_valid(schema::V2, documents.iter().map(|(name, xml)| (name.clone(), xml.as_ref())));
 }
 
 #[test]
@@ -109,5 +107,8 @@ fn a_response_notify_keeps_the_schema() {
         last_modified: None,
     };
     let refused = response_notify(Format::Xml, refused);
-    validate([("created".to_owned(), written.as_ref()), ("refused".to_owned(), refused.as_ref())]);
+    schema::assert_all_valid(
+        schema::V2,
+        [("created".to_owned(), written.as_ref()), ("refused".to_owned(), refused.as_ref())],
+    );
 }

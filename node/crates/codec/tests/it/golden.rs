@@ -3,12 +3,10 @@
 //! After an intended change of the wire format run `BANYAN_GOLDEN=rewrite cargo test -p banyan-codec --test it golden`,
 //! and read the difference before committing it.
 
-use crate::{
-    sample::{self, Extent},
-    schema_check::validate,
-};
+use crate::sample::{self, Extent};
 use banyan_codec::{Expect, Format, Limits, decode, encode_body};
 use banyan_model::{Body, ResourceType};
+use banyan_testkit::schema;
 use std::{collections::BTreeSet, fs, path::PathBuf};
 
 const TYPES: &[ResourceType] = &[
@@ -92,7 +90,10 @@ fn golden_xml_is_valid_by_the_schemas() {
         })
         .collect();
     documents.sort();
-    validate(documents.iter().map(|(name, text)| (name.clone(), text.as_slice())));
+    schema::assert_all_valid(
+        schema::V2,
+        documents.iter().map(|(name, text)| (name.clone(), text.as_slice())),
+    );
 }
 
 #[test]
@@ -107,5 +108,5 @@ fn full_and_minimal_xml_of_every_type_is_valid_by_the_schemas() {
             ));
         }
     }
-    validate(documents.iter().map(|(name, text)| (name.clone(), text.as_ref())));
+    schema::assert_all_valid(schema::V2, documents.iter().map(|(name, text)| (name.clone(), text.as_ref())));
 }

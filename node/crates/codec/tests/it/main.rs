@@ -12,5 +12,4 @@ mod reading;
 mod readings;
 mod round_trip;
 mod sample;
-mod schema_check;
 mod written;

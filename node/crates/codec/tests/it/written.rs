@@ -1,8 +1,8 @@
 //! The project's own sample bodies, which follow the standard, can be read and written again.
 
-use crate::schema_check::{shared, validate};
 use banyan_codec::{Expect, Format, Limits, decode, encode_body};
 use banyan_model::Body;
+use banyan_testkit::{schema, skip::shared};
 use std::fs;
 
 const XMIME: &str = " xmlns:xmime=\"http://www.w3.org/2005/05/xmlmime\"";
@@ -33,7 +33,7 @@ fn samples_are_read_and_written_again() {
         documents.push((name, xml));
     }
     assert!(documents.len() >= 20, "only {} samples", documents.len());
-    validate(documents.iter().map(|(name, text)| (name.clone(), text.as_ref())));
+    schema::assert_all_valid(schema::V2, documents.iter().map(|(name, text)| (name.clone(), text.as_ref())));
 }
 
 /// Joins the lines, except for the one after the XML declaration, and adds milliseconds to the times of the SCL.

@@ -5,7 +5,10 @@ use banyan_edge_core::config::{FurtherCredentials, ServerTls};
 use banyan_model::Path;
 use banyan_net::tls::{self, KeyFiles};
 use banyan_program::clock;
-use banyan_test_certificates::{Factory, alt_names};
+use banyan_testkit::{
+    certificates::{Factory, alt_names},
+    wait::until_async,
+};
 use std::fs;
 use tokio::time::sleep;
 use tokio_rustls::TlsConnector;
@@ -38,15 +41,6 @@ fn bearer(token: &str) -> String {
     format!("Authorization: Bearer {token}")
 }
 
-async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
-    let waiting = async {
-        while !condition().await {
-            sleep(Duration::from_millis(10)).await;
-        }
-    };
-    timeout(PATIENCE, waiting).await.unwrap_or_else(|_| panic!("timeout: {what}"));
-}
-
 fn status_of(response: &str) -> u16 {
     response.split(' ').nth(1).and_then(|status| status.parse().ok()).expect("a status")
 }
@@ -73,7 +67,7 @@ impl Subscriber {
         let polls = || node.requests().iter().filter(|line| line.starts_with("poll")).count();
         let before = (node.observers(), polls());
         let subscriber = Subscriber { stream: hold(edge, STREAM, header), poll: hold(edge, POLL, header) };
-        until("both are open", async || node.observers() > before.0 && polls() > before.1).await;
+        until_async("both are open", async || node.observers() > before.0 && polls() > before.1).await;
         subscriber
     }
 
@@ -92,7 +86,7 @@ impl Subscriber {
 #[tokio::test]
 async fn a_revoked_token_ends_its_streams_and_polls_and_no_others() {
     let (node, edge) = edge(with_credentials).await;
-    until("revocations are followed", async || node.is_followed()).await;
+    until_async("revocations are followed", async || node.is_followed()).await;
     node.token(&token('A'), A);
     node.token(&token('B'), A);
     let revoked = Subscriber::open(&node, &edge, &bearer(&token('A'))).await;
@@ -113,7 +107,7 @@ async fn a_missed_revocation_takes_effect_as_soon_as_the_cluster_responds() {
     assert_eq!(lookups(), 2, "a watch costs no lookup");
     node.keys_fail(true);
     node.revoke_token_and_forget(&token('A'));
-    until("the lookups are repeated", async || lookups() >= 6).await;
+    until_async("the lookups are repeated", async || lookups() >= 6).await;
     revoked.assert_open();
     node.keys_fail(false);
     revoked.assert_closed().await;
@@ -181,7 +175,7 @@ async fn all_listeners_count_a_source_in_one_bucket() {
     .await;
     let mid = edge.addresses.mid_plain.expect("bound");
     // A bucket of its own would admit two requests at the second listener.
-    until("the limit is reached", async || create(&edge, "From: a").await == 429).await;
+    until_async("the limit is reached", async || create(&edge, "From: a").await == 429).await;
     let statuses = [status_of(&ask(mid, CREATE, "1").await), status_of(&ask(mid, CREATE, "1").await)];
     assert!(statuses.contains(&429), "{statuses:?}");
 }

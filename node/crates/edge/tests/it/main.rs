@@ -12,6 +12,7 @@ mod readings;
 mod tokens;
 
 use banyan_edge::{Addresses, Config, Edge};
+use banyan_testkit::wait::until_async;
 use node::Node;
 use std::{net::SocketAddr, process::Command, time::Duration};
 use tokio::{
@@ -90,12 +91,8 @@ async fn get(address: SocketAddr, path: &str) -> String {
 }
 
 async fn until_ready(edge: &Running) {
-    let waiting = async {
-        while !get(edge.admin, "/readyz").await.starts_with("HTTP/1.1 200") {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    timeout(Duration::from_secs(10), waiting).await.expect("never ready");
+    let is_ready = async || get(edge.admin, "/readyz").await.starts_with("HTTP/1.1 200");
+    until_async("the edge is ready", is_ready).await;
 }
 
 /// Returns the exit code of `--ready`, and whether it reported that there is no map.

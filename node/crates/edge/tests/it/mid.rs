@@ -11,8 +11,11 @@ use banyan_net::{
     tls::{self, KeyFiles},
 };
 use banyan_proto::v1::{self, key_ref};
-use banyan_test_certificates::{Factory, alt_names};
-use std::{fs, io, path::PathBuf, sync::Arc, time::Instant};
+use banyan_testkit::{
+    certificates::{Factory, alt_names},
+    schema,
+};
+use std::{io, sync::Arc, time::Instant};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
@@ -118,18 +121,8 @@ fn registration(scl: &str) -> String {
 
 /// Checks an answer against the official schema, where that is available.
 fn check_schema(answer: &str) {
-    let checker = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../../../shared/tools/xsd-check");
-    if !checker.exists() {
-        println!("not checked against the schema: no ../shared/tools/xsd-check here");
-        return;
-    }
     let (_, body) = answer.split_once("\r\n\r\n").expect("a body");
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("answer.xml");
-    fs::write(&file, body).unwrap();
-    let output = Command::new(checker).arg(&file).output().expect("it runs");
-    let report = String::from_utf8_lossy(&output.stdout).into_owned();
-    assert!(output.status.code() != Some(1), "{report}\n{body}");
+    schema::assert_valid("the response", body);
 }
 
 #[tokio::test]

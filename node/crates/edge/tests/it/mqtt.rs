@@ -5,6 +5,7 @@ mod sessions;
 
 use super::{Running, node::Node, start_with, until_ready};
 use banyan_model::{Path, StatusCode};
+use banyan_testkit::wait::until;
 use std::{
     net::SocketAddr,
     time::{Duration, Instant},
@@ -310,12 +311,7 @@ fn container(text: &str) -> Path {
 
 /// Waits until there is this number of observers.
 async fn until_observed(node: &Node, count: usize) {
-    let waiting = async {
-        while node.observers() != count {
-            sleep(Duration::from_millis(5)).await;
-        }
-    };
-    timeout(SOON, waiting).await.unwrap_or_else(|_| panic!("{} observers, not {count}", node.observers()));
+    until(&format!("the node has {count} observers"), || node.observers() == count).await;
 }
 
 #[tokio::test]

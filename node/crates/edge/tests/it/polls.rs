@@ -1,6 +1,7 @@
 //! Long polls: how long an edge holds them, and when it confirms a message.
 
 use super::*;
+use banyan_testkit::wait::until;
 use std::time::Instant;
 
 const CHANNEL: &str = "/applications/na/notificationChannels/nc";
@@ -16,12 +17,7 @@ async fn edge(change: impl FnOnce(&mut Config)) -> (Node, Running) {
 }
 
 async fn until_seen(node: &Node, line: &str) {
-    let waiting = async {
-        while !node.requests().iter().any(|request| request == line) {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    timeout(Duration::from_secs(10), waiting).await.unwrap_or_else(|_| panic!("{:?}", node.requests()));
+    until(line, || node.requests().iter().any(|request| request == line)).await;
 }
 
 fn confirmations(node: &Node) -> usize {

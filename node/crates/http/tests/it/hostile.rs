@@ -4,6 +4,7 @@ use crate::bench::{Answer, Bench, read_to_end, scl, wire};
 use banyan_codec::Limits;
 use banyan_http::{Config, Server, ServerConfig, identity::OpenMode};
 use banyan_net::PerSecond;
+use banyan_testkit::wait::until;
 use std::time::{Duration, Instant};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -134,7 +135,7 @@ async fn bodies_share_a_budget() {
         socket.write_all(&wire(&format!("{head}\n\n{body}"))).await.unwrap();
         held.push(socket);
     }
-    until(|| bench.fake.seen.lock().unwrap().len() == 2).await;
+    until("both requests arrive", || bench.fake.seen.lock().unwrap().len() == 2).await;
     bench.check(&format!("{head}\n\n{body}"), "503\nretry-after: 1\n| STATUS_SERVICE_UNAVAILABLE\n>").await;
     bench.fake.gate.0.add_permits(3);
     for socket in &mut held {
@@ -198,7 +199,7 @@ async fn a_stop_lets_what_is_in_flight_end() {
     let mut idle = TcpStream::connect(bench.address).await.unwrap();
     let mut socket = TcpStream::connect(bench.address).await.unwrap();
     socket.write_all(b"GET /m2m/groups/slow HTTP/1.1\r\nHost: h\r\nFrom: a\r\n\r\n").await.unwrap();
-    until(|| !bench.fake.seen.lock().unwrap().is_empty()).await;
+    until("the request arrives", || !bench.fake.seen.lock().unwrap().is_empty()).await;
     bench.stop.take().unwrap().send(()).unwrap();
     read_to_end(&mut idle).await;
     assert!(TcpStream::connect(bench.address).await.is_err(), "still listening");
@@ -237,7 +238,7 @@ async fn a_stop_is_bounded() {
     let mut bench = Bench::start(server, Config::new(scl()), OpenMode { scl: scl() }).await;
     let mut socket = TcpStream::connect(bench.address).await.unwrap();
     socket.write_all(&wire("GET /m2m/groups/slow HTTP/1.1\nHost: h\nFrom: a")).await.unwrap();
-    until(|| !bench.fake.seen.lock().unwrap().is_empty()).await;
+    until("the request arrives", || !bench.fake.seen.lock().unwrap().is_empty()).await;
     bench.stop.take().unwrap().send(()).unwrap();
     bench.served.await.unwrap();
     assert_eq!(read_to_end(&mut socket).await, b"");
@@ -456,12 +457,4 @@ async fn floods_of_http2_end_their_connection() {
     let endless = std::iter::repeat_with(part).take(100_000);
     assert!(flood(&bench, start.chain(endless)).await, "a header without end");
     assert!(keeps(&bench, SOUND).await.is_some());
-}
-
-async fn until(condition: impl Fn() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(10);
-    while !condition() {
-        assert!(Instant::now() < deadline, "the condition never held");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
 }

@@ -13,7 +13,7 @@ use banyan_net::{
     Channel, Peer,
     tls::{self, ClientFiles, KeyFiles, OldSuites, ReloadingTls, TlsError},
 };
-use banyan_test_certificates::{Factory, alt_names};
+use banyan_testkit::certificates::{Factory, alt_names};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hyper_util::rt::{TokioExecutor, TokioIo};

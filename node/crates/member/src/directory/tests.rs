@@ -11,6 +11,7 @@ use banyan_proto::{
 };
 use banyan_raft::{Links, Replica, Stop};
 use banyan_storage::{Batch, GroupId, GroupState};
+use banyan_testkit::wait::until_some;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use parking_lot::Mutex;
@@ -385,7 +386,7 @@ impl Cluster {
 
     /// Waits until all nodes have the same state, all of them are members, and every replica has a leader.
     async fn all_agree(&self) -> Arc<View> {
-        until("all nodes to agree", || {
+        until_some("all nodes to agree", || {
             let views: Option<Vec<Arc<View>>> =
                 self.nodes.values().map(|node| node.directory.views().borrow().clone()).collect();
             let views = views?;
@@ -419,17 +420,6 @@ fn pump(mut outgoing: banyan_raft::FrameStream, incoming: banyan_raft::FrameSink
             }
         }
     })
-}
-
-async fn until<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
-    let begun = Instant::now();
-    loop {
-        if let Some(value) = condition() {
-            return value;
-        }
-        assert!(begun.elapsed() < PATIENCE, "waited in vain for {what}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -511,7 +501,7 @@ async fn a_further_node_joins_as_a_learner_and_reads_the_directory() {
     cluster.start(4, joining).await;
     let view = cluster.all_agree().await;
     assert_eq!(view.map.members[&NodeId(4)].address, "d:1");
-    until("the learner to be a member of the group", || {
+    until_some("the learner to be a member of the group", || {
         let status = cluster.nodes[&4].directory.group()?.status();
         (status.learners == [NodeId(4)].into() && status.voters == [1, 2, 3].map(NodeId).into()).then_some(())
     })
@@ -526,7 +516,7 @@ async fn a_node_that_moved_says_so() {
         cluster.start(id, config(address, &["a:1", "b:1", "c:1"])).await;
     }
     let nodes = &cluster.nodes;
-    until("everybody to know the new address", || {
+    until_some("everybody to know the new address", || {
         let knows = |node: &Node| {
             let view = node.directory.views().borrow().clone();
             view.is_some_and(|view| view.map.members[&NodeId(3)].address == "c:2")
@@ -535,8 +525,10 @@ async fn a_node_that_moved_says_so() {
     })
     .await;
     // The addresses of connections follow the view.
-    until("links to go there", || (nodes[&1].directory.peers().borrow()[&NodeId(3)] == "c:2").then_some(()))
-        .await;
+    until_some("links to go there", || {
+        (nodes[&1].directory.peers().borrow()[&NodeId(3)] == "c:2").then_some(())
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -561,7 +553,7 @@ impl Cluster {
     /// Waits until the shards and the keys' group are on these nodes, nothing moves any more, and no other node has
     /// data of them.
     async fn settled_on(&self, nodes: &[u64]) -> Arc<View> {
-        until("the shards to settle", || {
+        until_some("the shards to settle", || {
             let view = self.nodes[&nodes[0]].directory.views().borrow().clone()?;
             let mut shards = view.map.shards.shards.iter().chain(&view.map.keys);
             let placed = shards.all(|shard| {
@@ -611,13 +603,13 @@ async fn shards_go_to_who_joins_and_from_who_drains() {
     cluster.drain(1, true).await.unwrap();
     let view = cluster.settled_on(&[2, 3, 4]).await;
     for shard in view.map.shards.shards.iter().chain(&view.map.keys) {
-        let leader = until("the shard to be led by whom it shall", || {
+        let leader = until_some("the shard to be led by whom it shall", || {
             let leader = cluster.nodes[&2].groups.get(GroupId(shard.id.0))?.leader()?;
             (leader == shard.replicas[0]).then_some(leader)
         });
         assert_ne!(leader.await, NodeId(1));
     }
-    until("the directory to be voted for by others", || {
+    until_some("the directory to be voted for by others", || {
         let status = cluster.nodes[&2].directory.group()?.status();
         (status.voters == [2, 3, 4].map(NodeId).into() && status.learners == [NodeId(1)].into()).then_some(())
     })
@@ -631,14 +623,14 @@ async fn shards_go_to_who_joins_and_from_who_drains() {
     let remove = v1::place_question::Kind::Remove(v1::RemoveMember { node: 2 });
     cluster.ask(remove.clone()).await.unwrap();
     cluster.ask(remove).await.unwrap();
-    until("the node to be no member", || {
+    until_some("the node to be no member", || {
         let status = cluster.nodes[&3].directory.group()?.status();
         (!status.voters.contains(&NodeId(2)) && !status.learners.contains(&NodeId(2))).then_some(())
     })
     .await;
     // The removed node cannot return.
     let info = cluster.nodes[&2].directory.info();
-    let reply = until("an answer of the leader", || {
+    let reply = until_some("an answer of the leader", || {
         let leader = cluster
             .nodes
             .values()
@@ -671,7 +663,7 @@ async fn a_node_that_is_gone_for_long_is_replaced() {
         let mut shards = view.map.shards.shards.iter().chain(&view.map.keys);
         shards.any(|shard| shard.is_on(NodeId(node)))
     };
-    until("the replicas to be elsewhere", || (!on(2)).then_some(())).await;
+    until_some("the replicas to be elsewhere", || (!on(2)).then_some(())).await;
     // It is still a member.
     assert!(
         cluster.nodes[&1].directory.views().borrow().as_ref().unwrap().map.members.contains_key(&NodeId(2))
@@ -765,14 +757,14 @@ async fn what_a_member_does_not_know_waits_for_it_and_what_is_used_shuts_others_
         cluster.start(id, config(address)).await;
     }
     let nodes = &cluster.nodes;
-    until("the features to be used", || {
+    until_some("the features to be used", || {
         let view = nodes[&3].directory.views().borrow().clone()?;
         // The last one waits for shards that have entered their SCLs.
         let mut all = Feature::ALL.iter().filter(|feature| **feature != Feature::LinkIndexComplete);
         all.all(|feature| view.knows(*feature)).then_some(())
     })
     .await;
-    until("every log to say so", || {
+    until_some("every log to say so", || {
         let groups =
             nodes.values().flat_map(|node| [1, 2, KEYS_GROUP].map(|group| node.groups.get(GroupId(group))));
         let mut groups = groups.collect::<Option<Vec<_>>>()?.into_iter();
@@ -944,8 +936,10 @@ async fn who_leaves_is_taken_off_the_list_when_it_is_gone_and_may_begin_anew() {
         (view.state.removed == [3, 4] && status.settled && status.learners.len() + status.voters.len() == 3)
             .then_some(())
     };
-    until("the list to be without them", || cluster.nodes.values().map(removed).collect::<Option<Vec<()>>>())
-        .await;
+    until_some("the list to be without them", || {
+        cluster.nodes.values().map(removed).collect::<Option<Vec<()>>>()
+    })
+    .await;
     assert!(was_emptied(&cluster, 4, &[ALL]).await);
     assert!(!was_emptied(&cluster, 4, &[]).await, "it has nowhere to go");
     assert!(!was_emptied(&cluster, 1, &[ALL]).await, "it is a member");
@@ -1149,7 +1143,7 @@ async fn a_split_is_carried_out_whenever_all_nodes_stop() {
             cluster.start(id, config(address, &founders)).await;
         }
     }
-    let view = until("the new shard to be led", || {
+    let view = until_some("the new shard to be led", || {
         let view = cluster.nodes[&1].directory.views().borrow().clone()?;
         let shards = &view.map.shards.shards;
         let is_over = |shard: &Shard| !shard.moving && shard.split.is_none();

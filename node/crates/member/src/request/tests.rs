@@ -18,6 +18,7 @@ use banyan_model::{
 };
 use banyan_raft::{Groups, Links};
 use banyan_storage::{Batch, GroupId, Store};
+pub(crate) use banyan_testkit::wait::until;
 use std::collections::{BTreeMap, BTreeSet};
 use tempfile::TempDir;
 use tokio::sync::oneshot;
@@ -143,14 +144,6 @@ fn response(what: What) -> ResponsePrimitive {
     match what {
         What::Response(bytes) => convert::response_from_bytes(bytes).unwrap(),
         other => panic!("not a response: {other:?}"),
-    }
-}
-
-pub(crate) async fn until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !is_so() {
-        assert!(Instant::now() < deadline, "in time: {what}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 

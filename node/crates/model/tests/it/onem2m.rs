@@ -10,16 +10,13 @@ use banyan_model::{
     tables::Mode,
 };
 use proptest::{prelude::*, sample::select};
-use std::{collections::BTreeMap, path::PathBuf};
+use std::collections::BTreeMap;
 
 type Row = BTreeMap<String, String>;
 
 #[test]
 fn types_and_attributes_are_those_of_the_standard() {
-    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../../../shared/onem2m/tables");
-    if !folder.exists() {
-        return eprintln!("not compared: there is no {}", folder.display());
-    }
+    let Some(folder) = banyan_testkit::skip::shared("onem2m/tables") else { return };
     let rows = |file: &str| -> Vec<Row> {
         csv::Reader::from_path(folder.join(file)).unwrap().deserialize().map(Result::unwrap).collect()
     };

@@ -130,7 +130,7 @@ fn context(
 mod tests {
     use super::*;
     use crate::tls::{ReloadingTls, has_nothing_in_common};
-    use banyan_test_certificates::Factory;
+    use banyan_testkit::certificates::Factory;
     use openssl::{
         pkey::{PKey, Private},
         rsa::Rsa,

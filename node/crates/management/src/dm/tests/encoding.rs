@@ -72,8 +72,7 @@ fn convert(tool: &str, options: &[&str], input: &[u8]) -> Vec<u8> {
 
 #[test]
 fn libwbxml_reads_and_writes_the_same_messages() {
-    if Command::new("xml2wbxml").output().is_err() {
-        eprintln!("not compared with libwbxml: there is no xml2wbxml here (libwbxml2-utils)");
+    if !banyan_testkit::skip::has_program("xml2wbxml", "libwbxml2-utils") {
         return;
     }
     for xml in [include_str!("../golden/request.xml"), include_str!("../golden/reply.xml")] {

@@ -28,7 +28,7 @@ impl MountedImage {
         match setup.and_then(|()| mounted.sh("mount -t ext4 -o loop,commit=300 image now")) {
             Ok(()) => Some(mounted),
             Err(reason) => {
-                eprintln!("not tested here: {reason}");
+                banyan_testkit::skip::report("loop", reason);
                 None
             }
         }

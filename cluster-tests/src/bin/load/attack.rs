@@ -1,0 +1,158 @@
+//! `load compare attack`: the effect of attacks on an edge on honest clients of mIa, and the responses to the
+//! attackers.
+//!
+//! Honest clients use the address 127.0.0.1: some with persistent connections, some with a new connection for each
+//! request, both on a fixed schedule. Attackers use 127.0.0.2, because limits are per source. They run in a separate
+//! thread, and their CPU time is included in the figures.
+
+mod attackers;
+
+use std::path::Path;
+use std::rc::Rc;
+use std::time::Duration;
+
+use crate::pace::{Measurement, Pace, Worker, drive};
+use crate::work::{Container, HttpWorker, Work, set_up};
+use cluster_tests::binaries;
+use cluster_tests::cluster::{Cluster, Config};
+use cluster_tests::http::Connection;
+
+use self::attackers::{Attack, Attackers};
+use banyan_testkit::certificates::Factory;
+
+/// Number of connections of each kind of honest clients.
+const CONNECTIONS: usize = 16;
+/// Number of containers of honest clients.
+const CONTAINERS: usize = 16;
+const BYTES: usize = 256;
+/// Pause between two rows, so that the attackers' leftovers disappear.
+const REST: Duration = Duration::from_secs(3);
+const CONNECT_WITHIN: Duration = Duration::from_secs(10);
+/// Longer than a response to an honest client should take.
+const ANSWER_WITHIN: Duration = Duration::from_secs(30);
+
+/// Measures honest clients before, during each attack, and after all attacks, and prints the table.
+///
+/// # Errors
+/// The cluster refuses honest requests.
+pub(crate) async fn run(folder: &Path, duration: Duration, per_second: f64) -> Result<(), String> {
+    let factory = Factory::new();
+    let strangers = Factory::with_name("strangers");
+    strangers.issue_device("device", 2, &[0x66; 16]);
+    let config = Config {
+        edges: 1,
+        keys: true,
+        devices: Some(factory.folder()),
+        folder: Some(folder.to_owned()),
+        log: "warn".to_owned(),
+        ..Config::default()
+    };
+    let cluster = Cluster::start(binaries::build(), config).await;
+    let edge = cluster.edges()[0].clone();
+    println!(
+        "nodes and edge: {:?}; honest clients: {per_second} requests a second of each kind",
+        cluster.pids()
+    );
+    let containers: Rc<[Container]> = set_up(&edge, "honest", CONTAINERS, BYTES).await?.into();
+    let edges = std::slice::from_ref(&edge);
+    let persistent = HttpWorker::many(edges, &containers, Work::Mix { reads_percent: 80 }, CONNECTIONS, 1);
+    let reconnecting = (0..CONNECTIONS).map(|at| ReconnectingClient::new(&edge, &containers, at)).collect();
+    let mut honest = HonestClients { persistent, reconnecting, per_second };
+
+    honest.measure(duration / 2).await;
+    let before = honest.measure(duration).await;
+    println!("{}\n{}", heading(), row("before", &before, &before));
+    let mut answers = Vec::new();
+    for attack in Attack::all(&edge, cluster.mid(0), &factory, &strangers)? {
+        let name = attack.name.clone();
+        let attackers = Attackers::begin(attack)?;
+        // Let the attack build up before measuring.
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        let during = honest.measure(duration).await;
+        println!("{}", row(&name, &during, &before));
+        answers.push(format!("{name}: {}", attackers.end()?));
+        tokio::time::sleep(REST).await;
+    }
+    println!("{}", row("after all", &honest.measure(duration).await, &before));
+    println!("\nwhat attackers were told:\n{}", answers.join("\n"));
+    Ok(())
+}
+
+struct HonestClients {
+    /// These connections exist since before the first attack.
+    persistent: Vec<HttpWorker>,
+    reconnecting: Vec<ReconnectingClient>,
+    per_second: f64,
+}
+
+/// Measurements of clients with persistent connections, and of clients with new ones.
+struct HonestMeasurements {
+    persistent: Measurement,
+    reconnecting: Measurement,
+}
+
+impl HonestClients {
+    async fn measure(&mut self, duration: Duration) -> HonestMeasurements {
+        let pace = Pace::Fixed { per_second: self.per_second };
+        let (persistent, reconnecting) = tokio::join!(
+            drive(&mut self.persistent, pace, duration),
+            drive(&mut self.reconnecting, pace, duration)
+        );
+        HonestMeasurements { persistent, reconnecting }
+    }
+}
+
+/// Retrieves `latest`, each time over a new connection.
+struct ReconnectingClient {
+    edge: String,
+    request: Vec<u8>,
+}
+
+impl ReconnectingClient {
+    fn new(edge: &str, containers: &[Container], at: usize) -> ReconnectingClient {
+        let path = &containers[at % containers.len()].path;
+        let from = path.split("/containers/").next().unwrap_or_default();
+        let request = format!(
+            "GET {path}/contentInstances/latest HTTP/1.1\r\nhost: {edge}\r\nfrom: {from}\r\nconnection: close\r\n\r\n"
+        );
+        ReconnectingClient { edge: edge.to_owned(), request: request.into_bytes() }
+    }
+}
+
+impl Worker for ReconnectingClient {
+    async fn step(&mut self) -> Result<(), String> {
+        let mut connection = Connection::open(&self.edge, CONNECT_WITHIN).await.map_err(|e| e.to_string())?;
+        let answer = tokio::time::timeout(ANSWER_WITHIN, connection.send(&self.request, false)).await;
+        match answer.map_err(|_| "no answer in time")?.map_err(|e| e.to_string())?.status {
+            200 => Ok(()),
+            status => Err(format!("status {status}")),
+        }
+    }
+}
+
+fn heading() -> String {
+    "| attack                   |  per s | p50 ms | p99 ms | p99/before | new p50 | new p99 | p99/before | errors |\n\
+     |--------------------------|-------:|-------:|-------:|-----------:|--------:|--------:|-----------:|-------:|"
+        .to_owned()
+}
+
+fn row(name: &str, during: &HonestMeasurements, before: &HonestMeasurements) -> String {
+    let ratio = |now: &Measurement, before: &Measurement| now.quantile_ms(0.99) / before.quantile_ms(0.99);
+    let mut line = format!(
+        "| {name:<24} | {:>6.0} | {:>6.2} | {:>6.2} | {:>10.2} | {:>7.2} | {:>7.2} | {:>10.2} | {:>6} |",
+        during.persistent.rate() + during.reconnecting.rate(),
+        during.persistent.quantile_ms(0.5),
+        during.persistent.quantile_ms(0.99),
+        ratio(&during.persistent, &before.persistent),
+        during.reconnecting.quantile_ms(0.5),
+        during.reconnecting.quantile_ms(0.99),
+        ratio(&during.reconnecting, &before.reconnecting),
+        during.persistent.failed() + during.reconnecting.failed(),
+    );
+    for (kind, measurement) in [("standing", &during.persistent), ("new", &during.reconnecting)] {
+        if measurement.failed() > 0 {
+            line.push_str(&format!("\nerrors of {name}, {kind} connections: {:?}", measurement.errors));
+        }
+    }
+    line
+}

@@ -1,0 +1,51 @@
+//! Waits for conditions by polling them, instead of sleeping for a fixed time.
+
+use std::{fmt::Display, time::Duration};
+use tokio::time::{Instant, sleep};
+
+/// Timeout for a condition that should hold at once. It is long because tests share the machine.
+pub const TIMEOUT: Duration = Duration::from_secs(30);
+
+const INTERVAL_MIN: Duration = Duration::from_millis(5);
+const INTERVAL_MAX: Duration = Duration::from_millis(100);
+
+/// Repeats an attempt until it succeeds, and returns its value. After the timeout it panics with the last error.
+pub async fn eventually<T, E: Display>(
+    timeout: Duration,
+    mut attempt: impl AsyncFnMut() -> Result<T, E>,
+) -> T {
+    let start = Instant::now();
+    loop {
+        match attempt().await {
+            Ok(value) => return value,
+            Err(error) => assert!(start.elapsed() < timeout, "timeout after {timeout:?}: {error}"),
+        }
+        sleep((start.elapsed() / 10).clamp(INTERVAL_MIN, INTERVAL_MAX)).await;
+    }
+}
+
+/// Waits up to [`TIMEOUT`] until `value` returns one.
+pub async fn until_some<T>(what: &str, mut value: impl FnMut() -> Option<T>) -> T {
+    eventually(TIMEOUT, async || value().ok_or(what)).await
+}
+
+/// Waits up to [`TIMEOUT`] until a condition holds.
+pub async fn until(what: &str, mut condition: impl FnMut() -> bool) {
+    until_some(what, || condition().then_some(())).await;
+}
+
+/// Waits up to [`TIMEOUT`] until an asynchronous condition holds.
+pub async fn until_async(what: &str, mut condition: impl AsyncFnMut() -> bool) {
+    eventually(TIMEOUT, async || condition().await.then_some(()).ok_or(what)).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    #[should_panic(expected = "timeout after 30s: the impossible")]
+    async fn a_condition_that_never_holds_fails_the_test() {
+        until("the impossible", || false).await;
+    }
+}
