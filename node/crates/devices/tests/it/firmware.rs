@@ -1,0 +1,101 @@
+//! Firmware updates by object 5.
+
+use crate::{
+    device::{DELIVERY_METHOD, Device, PACKAGE, PACKAGE_URI, Quirk, UPDATE, UPDATE_RESULT, UPDATE_STATE},
+    scl::with_scl,
+};
+use banyan_coap::protocol::Code;
+use banyan_testkit::wait::until;
+use bytes::Bytes;
+use tokio::{
+    io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
+    net::TcpListener,
+};
+
+const URL: &str = "coap://files.invalid/2.0";
+
+/// Serves one file over HTTP until the test ends, and returns its URL.
+async fn serve(file: Vec<u8>) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}/package", listener.local_addr().unwrap());
+    let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\nConnection: close\r\n\r\n", file.len());
+    let response = [head.as_bytes(), &file].concat();
+    tokio::spawn(async move {
+        loop {
+            let mut lines = BufReader::new(listener.accept().await.unwrap().0).lines();
+            while lines.next_line().await.unwrap().is_some_and(|line| !line.is_empty()) {}
+            lines.into_inner().write_all(&response).await.unwrap();
+        }
+    });
+    url
+}
+
+#[test]
+fn firmware_is_pulled() {
+    with_scl(async |scl| {
+        let device = Device::registered(scl, "puller", "", |_| {}).await;
+        scl.wait_for_success(&scl.execute("puller", "download", &[("url", URL)]).await).await;
+        assert_eq!(device.received(Code::PUT, PACKAGE_URI), [URL]);
+        assert_eq!(device.received(Code::POST, UPDATE), [""]);
+    });
+}
+
+#[test]
+fn firmware_is_pushed_in_the_blocks_that_the_device_wants() {
+    with_scl(async |scl| {
+        let package: Vec<u8> = (0..20_001).map(|_| rand::random()).collect();
+        let url = serve(package.clone()).await;
+        for (name, quirk) in [("pushed", None), ("picky", Some(Quirk::RejectsLargeBlocks))] {
+            let device = Device::registered(scl, name, "", |device| {
+                (device.block_bytes, device.quirk) = (64, quirk);
+                device.set(DELIVERY_METHOD, 1);
+            })
+            .await;
+            scl.wait_for_success(&scl.execute(name, "download", &[("url", &url)]).await).await;
+            assert!(device.state().package == package, "{name} has received another package");
+            // Larger datagrams vanish in some networks.
+            assert_eq!(device.received(Code::PUT, PACKAGE).iter().map(Bytes::len).max(), Some(512));
+        }
+    });
+}
+
+#[test]
+fn an_unfinished_update_is_cleared_before_the_next() {
+    with_scl(async |scl| {
+        let device = Device::registered(scl, "again", "", |_| {}).await;
+        device.state().set(UPDATE_STATE, 1);
+        scl.wait_for_success(&scl.execute("again", "download", &[("url", URL)]).await).await;
+        assert_eq!(device.received(Code::PUT, PACKAGE_URI), ["", URL]);
+        assert!(device.received(Code::PUT, PACKAGE).is_empty());
+    });
+}
+
+#[test]
+fn an_update_fails_if_the_device_does_not_clear_the_previous_one() {
+    with_scl(async |scl| {
+        let device = Device::registered(scl, "stubborn", "", |_| {}).await;
+        device.state().set(UPDATE_RESULT, 5);
+        device.state().rejections = vec![(Code::PUT, PACKAGE_URI), (Code::PUT, PACKAGE)];
+        let execution = scl.execute("stubborn", "download", &[("url", URL)]).await;
+        scl.wait_for_text(&execution, "an earlier update cannot be cleared").await;
+        assert!(!device.received(Code::PUT, PACKAGE_URI).contains(&URL.into()));
+    });
+}
+
+#[test]
+fn an_update_continues_after_the_device_has_rejected_reads() {
+    with_scl(async |scl| {
+        let device = Device::registered(scl, "shy", "", |device| device.is_slow_to_download = true).await;
+        let execution = scl.execute("shy", "download", &[("url", URL)]).await;
+        until("the download starts", || device.state().values[UPDATE_STATE] == 1).await;
+        device.state().rejections = vec![(Code::GET, "/5/0"), (Code::GET, UPDATE_STATE)];
+        let reads = device.received(Code::GET, UPDATE_STATE).len();
+        assert_eq!(device.update().await, Code::CHANGED);
+        until("a read is rejected", || device.received(Code::GET, UPDATE_STATE).len() > reads).await;
+        assert!(scl.text_at(&execution).await.contains("STARTED"));
+        // The server reads the object resource by resource.
+        device.state().rejections = vec![(Code::GET, "/5/0")];
+        device.state().change(UPDATE_STATE, 2);
+        scl.wait_for_success(&execution).await;
+    });
+}

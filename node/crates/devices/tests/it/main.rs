@@ -1,0 +1,10 @@
+//! The LwM2M server, tested with mock devices against one node and an edge in this process.
+
+#![allow(clippy::unwrap_used, reason = "helpers of tests, too")]
+
+mod device;
+mod firmware;
+mod objects;
+mod quirks;
+mod registration;
+mod scl;
