@@ -7,6 +7,7 @@ from conftest import DEPLOY, ROOT, run
 
 SCRIPTS = [
     ".ci/fix",
+    ".ci/if-changed",
     ".ci/lint",
     ".ci/run",
     ".ci/verify",
