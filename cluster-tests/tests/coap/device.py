@@ -1,4 +1,4 @@
-"""A mock of a device with LwM2M 1.1: it can sleep, move to another port, and have its firmware updated."""
+"""A mock of a device with LwM2M 1.1 that can move to another port."""
 
 import contextlib
 import json
@@ -6,7 +6,7 @@ import queue
 import select
 import threading
 
-from aiocoap import CON, EMPTY, GET, NON, POST, PUT, RST, Code, Message
+from aiocoap import CON, EMPTY, GET, NON, POST, RST, Code, Message
 from wire import message, reply, udp_socket
 
 SENML_JSON = 110
@@ -14,18 +14,14 @@ OBJECTS = b"</1/0>,</3/0>,</5/0>,</6/0>,</3303/0>,</3311>"
 
 
 class Device:
-    def __init__(self, test, name, port, block_exponent=5):
+    def __init__(self, test, name, port):
         self.sockets = test.enterContext(contextlib.ExitStack())
         self.name, self.server = name, ("127.0.0.1", port)
-        self.block_exponent = block_exponent
         self.values = {"/3/0/0": "Acme", "/3/0/1": "Meter", "/3/0/2": name, "/3/0/3": "1.0", "/3/0/9": 80, "/3/0/20": 0}
         self.values |= {"/5/0/3": 0, "/5/0/5": 0, "/5/0/9": 2, "/6/0/0": 48.5, "/6/0/1": 9.25, "/3303/0/5700": 21.5, "/3303/0/5750": "hall"}
-        self.observations, self.requests, self.package = {}, [], b""
+        self.observations, self.requests = {}, []
         self.responses, self.acknowledgements = queue.Queue(), []
-        self.is_awake = self.is_on = True
-        # Methods and paths that it refuses, and whether a download stays unfinished.
-        self.refusals, self.is_downloading = set(), False
-        self.refuses_large_blocks = False
+        self.is_on = True
         self.move()
         thread = threading.Thread(target=self.run)
         thread.start()
@@ -40,12 +36,11 @@ class Device:
         self.udp.sendto(what.encode(), self.server)
 
     def exchange(self, request):
-        self.is_awake = True
         self.send(request)
         return self.responses.get(timeout=30)
 
-    def register(self, query="", objects=OBJECTS):
-        response = self.exchange(message(POST, f"/rd?ep={self.name}&lt=86400&lwm2m=1.1{query}", objects, content_format=40))
+    def register(self, objects=OBJECTS):
+        response = self.exchange(message(POST, f"/rd?ep={self.name}&lt=86400&lwm2m=1.1", objects, content_format=40))
         self.location = "/".join(response.opt.location_path)
         return response.code
 
@@ -68,8 +63,6 @@ class Device:
         while self.is_on:
             for udp in select.select([self.udp], [], [], 0.02)[0]:
                 received = Message.decode(udp.recv(2048))
-                if not self.is_awake:
-                    continue
                 if received.code.is_request():
                     self.serve(received)
                 elif received.mtype == CON:
@@ -82,24 +75,7 @@ class Device:
     def serve(self, request):
         path = "/" + "/".join(request.opt.uri_path)
         self.requests.append((request.code, path, request.payload))
-        if (request.code, path) in self.refusals:
-            self.send(reply(request, Code.METHOD_NOT_ALLOWED))
-        elif request.code == GET:
-            self.send(self.read(request, path))
-        elif path == "/5/0/0":
-            self.take_block(request)
-        elif path == "/3311":
-            self.values["/3311/7/5750"] = request.payload[3:].decode()
-            self.send(reply(request, Code.CREATED, location_path=["3311", "7"]))
-        else:
-            self.send(reply(request, Code.CHANGED if request.code in (PUT, POST) else Code.DELETED))
-            if request.code == PUT:
-                self.values[path] = request.payload.decode()
-            if path == "/5/0/1" and request.payload:
-                self.change("/5/0/3", 1 if self.is_downloading else 2)
-            if path == "/5/0/2":
-                self.values |= {"/3/0/3": "2.0", "/5/0/5": 1}
-                self.change("/5/0/3", 0)
+        self.send(self.read(request, path) if request.code == GET else reply(request, Code.CHANGED))
 
     def read(self, request, path):
         whole = self.senml(path)
@@ -108,19 +84,4 @@ class Device:
         response = reply(request, Code.CONTENT, whole, content_format=SENML_JSON)
         if request.opt.observe == 0:
             self.observations[path], response.opt.observe = request.token, 0
-        size, number = 16 << self.block_exponent, request.opt.block2.block_number if request.opt.block2 else 0
-        if len(whole) > size:
-            response.payload = whole[number * size :][:size]
-            response.opt.block2 = (number, (number + 1) * size < len(whole), self.block_exponent)
         return response
-
-    def take_block(self, request):
-        block = request.opt.block1
-        if self.refuses_large_blocks and block.size_exponent > self.block_exponent:
-            self.send(reply(request, Code.REQUEST_ENTITY_TOO_LARGE, block1=(0, False, self.block_exponent)))
-            return
-        self.package = self.package[: block.start] + request.payload
-        acknowledged = (block.block_number, block.more, min(block.size_exponent, self.block_exponent))
-        self.send(reply(request, Code.CONTINUE if block.more else Code.CHANGED, block1=acknowledged))
-        if not block.more:
-            self.change("/5/0/3", 2)

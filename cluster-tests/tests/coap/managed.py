@@ -8,9 +8,9 @@ PARAMETER = "{urn:banyan:oma-dm}"
 
 
 class DeviceTest(ClusterTest):
-    def device(self, name, query="", kind=Device, **habits):
-        device = kind(self, name, self.edge.coap, **habits)
-        self.assertEqual(device.register(query), Code.CREATED)
+    def device(self, name):
+        device = Device(self, name, self.edge.coap)
+        self.assertEqual(device.register(), Code.CREATED)
         self.wait_for_temperature(name, 21.5)
         return device
 

@@ -1,49 +1,16 @@
-"""Devices that do not behave as the standards say, and edges that must not make them give up."""
+"""LwM2M with programs that pause, stop or are operated by ctl. The other tests with mock devices are in node/crates/devices."""
 
-import json
 import signal
 import time
 
-from aiocoap import ACK, CON, NON, POST, PUT, Code
+from aiocoap import POST, Code
 from cluster import OWNER, Edge, free_port, http, libcoap, wait_for
-from device import SENML_JSON, Device
-from managed import PARAMETER, DeviceTest
-from wire import CLIENT_HELLO, Peer, message, reply
+from device import Device
+from managed import DeviceTest
+from wire import CLIENT_HELLO, Peer, message
 
-TEMPERATURE = "/3303/0/5700"
 SILENCES = 'banyan_edge_lwm2m_events_total{event="silent"}'
 REBOOT = (POST, "/3/0/4", b"")
-
-
-class TextDevice(Device):
-    """Reads only single resources, as text, and names no format."""
-
-    def read(self, request, path):
-        if path not in self.values:
-            return reply(request, Code.NOT_ACCEPTABLE)
-        return reply(request, Code.CONTENT, str(self.values[path]).encode())
-
-
-class EchoingDevice(Device):
-    """Answers each request twice: rightly with its token, and then with an error without it."""
-
-    def send(self, what):
-        if what.mtype != ACK or not what.code.is_response():
-            super().send(what)
-            return
-        error = reply(what, Code.INTERNAL_SERVER_ERROR)
-        what.mtype, error.token = NON, b""
-        super().send(what)
-        super().send(error)
-
-
-class HastyDevice(Device):
-    """Reports a written value before it answers the Write."""
-
-    def serve(self, request):
-        if request.code == PUT:
-            self.change(TEMPERATURE, float(request.payload), CON)
-        super().serve(request)
 
 
 def lose_port(device):
@@ -65,55 +32,12 @@ class Habits(DeviceTest):
         self.wait_for_success(execution)
         self.assertEqual(device.requests.count(REBOOT), 1)
 
-    def test_a_notification_from_a_new_port_is_stored_and_fetches_the_tasks(self):
-        device = self.device("brief", "&b=UQ")
-        lose_port(device)
-        execution = self.execute("brief", "reboot")
-        device.change(TEMPERATURE, 7.5)
-        self.wait_for_temperature("brief", 7.5)
-        self.wait_for_success(execution)
-
-    def test_a_device_is_observed_again_after_each_registration(self):
-        device = self.device("forgetful")
-        device.observations.clear()
-        self.assertEqual(device.register(), Code.CREATED)
-        wait_for("the observation", lambda: TEMPERATURE in device.observations)
-        device.change(TEMPERATURE, 8.5)
-        self.wait_for_temperature("forgetful", 8.5)
-
-    def test_an_unknown_notification_gets_no_reset(self):
-        peer = Peer(self, self.edge.coap)
-        peer.send(message(Code.CONTENT, payload=b"1", observe=7))
-        self.assertEqual(peer.datagrams(2), [])
-
-    def test_a_device_that_knows_only_text_appears(self):
-        self.device("plain", kind=TextDevice)
-        self.wait_for_text("/m2m/scls/plain/mgmtObjs/deviceInfo", '"manufacturer":"Acme"')
-
-    def test_the_first_of_two_answers_counts(self):
-        device = self.device("twice", kind=EchoingDevice)
-        self.wait_for_success(self.execute("twice", "reboot"))
-        self.assertEqual(device.requests.count(REBOOT), 1)
-
-    def test_a_notification_may_come_before_the_answer_to_its_write(self):
-        self.device("hasty", kind=HastyDevice)
-        sensor = self.show("hasty", "./3303/0")
-        self.ask(200, "PUT", sensor, {"mgmtObj": {f"{PARAMETER}r5700": "9.5"}})
-        self.wait_for_temperature("hasty", 9.5)
-
-    def test_values_of_an_unknown_version_and_beside_a_bad_one_are_kept(self):
-        device = Device(self, "new", self.edge.coap)
-        self.assertEqual(device.register(objects=b'</3303>;ver="9.9",</3303/0>'), Code.CREATED)
-        self.wait_for_temperature("new", 21.5)
-        values = [{"n": "/3303/0/5701", "v": 1}, {"n": "nonsense", "v": 2}, {"n": TEMPERATURE, "vs": "5.25"}]
-        self.assertEqual(device.exchange(message(POST, "/dp", json.dumps(values).encode(), content_format=SENML_JSON)).code, Code.CHANGED)
-        self.wait_for_temperature("new", 5.25)
-
-    def test_an_unfinished_update_is_cleared_before_the_next(self):
-        device = self.device("again")
-        device.values["/5/0/3"] = 1
-        self.wait_for_success(self.execute("again", "download", url="coap://files.invalid/2.0"))
-        self.assertEqual([payload for code, _, payload in device.requests if code == PUT], [b"", b"coap://files.invalid/2.0"])
+    def test_a_campaign_reaches_each_device_once(self):
+        devices = [self.device(f"member-{number}") for number in range(3)]
+        members = {"reference": [f"/m2m/scls/{device.name}" for device in devices]}
+        self.ask(201, "POST", "/m2m/groups", {"group": {"id": "meters", "memberType": "SCL", "members": members}})
+        self.ctl("campaign", "start", "restart", "--group", "meters", "--command", "reboot")
+        wait_for("all restarts", lambda: [device.requests.count(REBOOT) for device in devices] == [1, 1, 1], 60)
 
     def test_an_update_gets_no_error_while_the_cluster_is_silent(self):
         edge = self.another_edge(settings="request_timeout_ms = 2000")

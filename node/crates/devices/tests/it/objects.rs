@@ -22,10 +22,10 @@ fn sent_values_keep_their_time_and_unit() {
         assert_eq!(send(&device, values.to_string()).await, Code::CHANGED);
         let table = scl.csv_at("/m2m/scls/sender/containers/humidity/readings").await;
         let rows: Vec<&str> = table.lines().skip(1).collect();
-        assert_eq!(rows.len(), 2, "{table}");
-        for (row, (time, value)) in rows.iter().zip([("22:13:20", ",40,%RH"), ("22:14:20", ",41,%RH")]) {
-            assert!(row.starts_with(&format!("2023-11-14T{time}")) && row.contains(value), "{table}");
-        }
+        assert_eq!(
+            rows,
+            ["2023-11-14T22:13:20Z,humidity,40.0,%RH", "2023-11-14T22:14:20Z,humidity,41.0,%RH"]
+        );
         assert_eq!(send(&device, "[{".to_owned()).await, Code::BAD_REQUEST);
     });
 }
