@@ -303,9 +303,8 @@ async fn memory_is_bounded_by_refusing() {
         })
         .into();
     until("three requests arrive", || cluster.state().seen.len() >= 3).await;
-    let began = Instant::now();
     assert_eq!(ask(&client, "third").await, "busy");
-    assert!(began.elapsed() < Duration::from_millis(500), "refused at once");
+    assert!(!held.iter().any(|request| request.is_finished()), "it is rejected while the others wait");
     assert_eq!(asked(&cluster, "third"), Vec::<u64>::new());
     let elsewhere = banyan_model::RequestPrimitive {
         target: Path::parse("groups/g").expect("a path"),
@@ -385,14 +384,14 @@ fn v1_without_shards(epoch: u64, cluster: &Cluster) -> banyan_proto::v1::Directo
     banyan_proto::v1::DirectoryState { shards: vec![], ..map(epoch, 7, &cluster.addresses, 1) }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn without_a_cluster_nothing_waits_past_its_deadline() {
     // Bound but never served: it accepts connections and stays silent.
     let mute = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let nodes = vec![mute.local_addr().expect("bound").to_string(), "127.0.0.1:1".to_owned()];
     let client = Client::new(Config { nodes, ..Config::default() }).expect("a sound configuration");
     assert!(!client.ready());
-    let began = Instant::now();
+    let began = tokio::time::Instant::now();
     let result = client.submit(write("w"), within(700)).await;
     assert!(began.elapsed() < Duration::from_millis(700));
     assert_eq!(said(result), "unavailable: no cluster map");

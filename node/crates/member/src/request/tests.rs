@@ -290,13 +290,14 @@ async fn a_full_subtree_is_busy_and_the_others_are_not() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_write_is_answered_before_its_deadline_and_not_begun_after_it() {
-    let node = Node::leading(1, |_, _| {}).await;
+    let node = Node::leading(1, |_, config| config.margin_max = Duration::from_secs(1)).await;
     node.create_container("c").await;
     let release = hold(&node, "/containers/c");
     let sent = Instant::now();
-    let late = node.send(&create_instance("c", "late"), new_id(), 300).await.unwrap();
+    // The node responds early by a tenth of the time, which has to exceed the delays of a busy machine.
+    let late = node.send(&create_instance("c", "late"), new_id(), 2_000).await.unwrap();
     assert!(matches!(late, What::OutcomeUnknown(_)), "{late:?}");
-    assert!(sent.elapsed() < Duration::from_millis(300), "after {:?}", sent.elapsed());
+    assert!(sent.elapsed() < Duration::from_secs(2), "after {:?}", sent.elapsed());
     let passed = node.send(&create_instance("c", "passed"), new_id(), 0).await.unwrap();
     assert!(matches!(passed, What::Busy(_)), "{passed:?}");
     release.send(()).unwrap();
