@@ -147,8 +147,8 @@ const NAMES: &[(&str, &[&str])] = &[
 /// Files that read the wall clock themselves, because their library takes a `SystemTime`, or because their crate uses no
 /// other. All others use `banyan_program::clock`.
 const CLOCKS: &[&str] = &[
-    "node/crates/net/src/plain_answer.rs",
     "node/crates/metrics/src/program.rs",
+    "node/crates/net/src/plain_answer.rs",
     "node/crates/program/src/clock.rs",
     "node/crates/trace/src/step.rs",
 ];

@@ -1,4 +1,4 @@
-//! The paths that this crate had in releases 0.1.0 to 0.3.0 (docs/decisions/0087).
+//! The paths that this crate had in releases 0.1.0 to 0.3.0 (docs/decisions/0089).
 //!
 //! The code is in `banyan-net`, `banyan-http`, `banyan-coap` and `banyan-mqtt`. Nothing in the product depends on this crate, and
 //! it gets no new names.
