@@ -21,7 +21,7 @@ use banyan_edge_core::{
     cluster::Revocable,
     config::millis,
     guard::{REMOVED, Removals},
-    inbound::{ClusterContext, EdgeContext, Inbound, Port, StartError},
+    inbound::{ClusterContext, EdgeContext, Inbound, OnceOpen, Port, StartError},
     metrics::Metrics,
     outbound::{Delivery, Outbound},
 };
@@ -33,18 +33,13 @@ use keys::Keys;
 use observe::Observers;
 use revocations::{KeyedSessions, Revocations};
 use socket2::{Domain, SockRef, Socket, Type};
-use std::{
-    io,
-    net::SocketAddr,
-    sync::{Arc, OnceLock},
-    time::Duration,
-};
+use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{
     net::UdpSocket,
     task::JoinSet,
     time::{sleep, timeout},
 };
-use tracing::{debug, error, info, warn};
+use tracing::{debug, info, warn};
 use tree::Tree;
 
 /// Timeout for the acknowledgement of data sent over TCP. By default the kernel retransmits for about 15 minutes, during which a
@@ -76,7 +71,7 @@ struct DatagramPort {
 /// Answers requests once the cluster is known. Until then devices get silence, and repeat them.
 struct Door {
     management: Arc<dyn Management>,
-    services: OnceLock<Arc<Services>>,
+    services: OnceOpen<Arc<Services>>,
 }
 
 struct Services {
@@ -106,7 +101,7 @@ impl CoapListeners {
             udp: DatagramPort::bind("coap.listen", settings.listen)?,
             dtls: DatagramPort::bind("coap.listen_dtls", settings.listen_dtls)?,
             tcp: Port::bind("coap.listen_tcp", settings.listen_tcp)?,
-            door: Arc::new(Door { management, services: OnceLock::new() }),
+            door: Arc::new(Door { management, services: OnceOpen::default() }),
             server: None,
             revocations: None,
         })
@@ -244,9 +239,7 @@ impl Inbound for CoapListeners {
             management: self.door.management.open(edge, cluster, port(&self.udp), port(&self.dtls)),
             tree,
         });
-        if self.door.services.set(Arc::clone(&services)).is_err() {
-            error!("the door was open already");
-        }
+        self.door.services.open(Arc::clone(&services));
         let plain = self.udp.as_ref().map(|port| (Arc::clone(server), Arc::clone(&port.socket)));
         vec![Box::new(Jobs { services, plain })]
     }

@@ -3,6 +3,10 @@
 //! A protocol binds its ports before anything else runs, accepts connections at once, and responds to their requests once the
 //! cluster is known. docs/adding-a-way-in.md adds one step by step.
 
+mod once_open;
+
+pub use once_open::OnceOpen;
+
 use crate::{
     cluster::{Forwarder, Registrations, Revocable},
     config::{ConfigError, SharedConfig, millis},

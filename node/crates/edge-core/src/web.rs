@@ -5,7 +5,7 @@ mod welcome;
 
 use crate::{
     guard::host_header,
-    inbound::{ClusterContext, EdgeBinding, EdgeContext},
+    inbound::{ClusterContext, EdgeBinding, EdgeContext, OnceOpen},
 };
 use banyan_http::{Binding, RequestBody, Response, Service, identity::Identity, refusal};
 use banyan_model::{ResponsePrimitive, Scl, StatusCode};
@@ -19,8 +19,7 @@ use std::{
     sync::{Arc, OnceLock},
     time::Duration,
 };
-use tokio::{sync::SetOnce, time::timeout};
-use tracing::error;
+use tokio::time::timeout;
 
 /// Time that a request waits for the cluster to be found.
 const FOUND_WITHIN: Duration = Duration::from_secs(1);
@@ -45,7 +44,7 @@ pub trait HttpApi: Send + Sync {
 /// Passes requests to a binding, once the cluster is known.
 #[derive(Default)]
 pub struct WebService {
-    binding: SetOnce<EdgeBinding>,
+    binding: OnceOpen<EdgeBinding>,
     /// Web pages whose scripts may send requests.
     cors: Cors,
     /// The listener without TLS, if browsers may reach the service there.
@@ -72,9 +71,7 @@ impl WebService {
 
     /// Lets requests in.
     pub fn open(&self, binding: EdgeBinding) {
-        if self.binding.set(binding).is_err() {
-            error!("the door was open already");
-        }
+        self.binding.open(binding);
     }
 
     /// Returns the names of the SCL, once the cluster is known.

@@ -7,10 +7,10 @@ mod request;
 mod command;
 mod session;
 
-pub use crate::renamed::*;
-pub use command::{Command, CommandEnd, CommandKind, SendRecord};
-pub use datagram::{connection_request, stun_answer};
-pub use message::{
-    Completion, DeviceId, DeviceResponse, Envelope, Event, Fault, Inform, Message, Parameter, ReadError,
+pub use crate::{
+    common::{Command, CommandEnd, CommandKind, DeviceId, Fault, SendRecord},
+    renamed::*,
 };
+pub use datagram::{connection_request, stun_answer};
+pub use message::{Completion, DeviceResponse, Envelope, Event, Inform, Message, Parameter, ReadError};
 pub use session::{NAMES_MAX, ObjectReport, Session, SessionPlan, Step, TableReport, UNKNOWN_NAME};

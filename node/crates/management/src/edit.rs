@@ -1,6 +1,6 @@
 //! Changes that applications want in a device, and what became of them. They are the same in both protocols.
 
-use crate::cwmp::{CommandEnd, Fault};
+use crate::common::{CommandEnd, Fault};
 
 /// New values of parameters, or the end of an object.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

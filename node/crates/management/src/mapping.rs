@@ -8,7 +8,7 @@
 //! `{i}` in a parameter stands for the number of an object in a table of the device: each has a management object of its own.
 //! Rows of the type locationContainer name where a position stands that is no document.
 
-use crate::{cwmp::DeviceId, location::Position};
+use crate::{common::DeviceId, location::Position};
 use std::collections::{BTreeMap, BTreeSet};
 
 const STANDARD: &str = include_str!("../tables/parameters.csv");

@@ -28,7 +28,7 @@ use banyan_edge_core::{
     cluster::Forwarder,
     config::millis,
     guard::Guard,
-    inbound::{ClusterContext, EdgeContext, Inbound, Port, StartError},
+    inbound::{ClusterContext, EdgeContext, Inbound, OnceOpen, Port, StartError},
     metrics::Metrics,
     outbound::Outbound,
 };
@@ -36,9 +36,9 @@ use banyan_http::identity::Identity;
 use banyan_net::{Acceptor, Budget, Channel, Plain, Proxied, RefusalCounters};
 use clients::Clients;
 use std::{net::SocketAddr, sync::Arc, time::Duration};
-use tokio::{sync::SetOnce, task::JoinSet};
+use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
-use tracing::{error, info};
+use tracing::info;
 use writer::{Outcome, Sender, Writer};
 
 /// Time for which the cluster is asked for one message under the same id, so that it is stored once.
@@ -70,7 +70,7 @@ struct Service {
     refused: Arc<RefusalCounters>,
     stop: CancellationToken,
     /// Parts that exist once the cluster is known.
-    cluster: SetOnce<Arc<Cluster>>,
+    cluster: OnceOpen<Arc<Cluster>>,
 }
 
 /// The way to the cluster.
@@ -147,7 +147,7 @@ impl Inbound for MqttListeners {
             metrics: Arc::clone(&self.metrics),
             refused: Arc::clone(&metrics.refused),
             stop: stop.clone(),
-            cluster: SetOnce::new(),
+            cluster: OnceOpen::default(),
         });
         let without_tls: Arc<dyn Channel> = Arc::new(Plain);
         for (port, channel) in
@@ -189,9 +189,7 @@ impl Inbound for MqttListeners {
             client: edge.client.clone(),
             budget: cluster.budget(),
         };
-        if service.cluster.set(Arc::new(cluster)).is_err() {
-            error!("the door was open already");
-        }
+        service.cluster.open(Arc::new(cluster));
         Vec::new()
     }
 }

@@ -12,7 +12,7 @@ use banyan_edge_core::{
     inbound::EdgeContext,
 };
 use banyan_http::identity::device_key;
-use banyan_management::cwmp::DeviceId;
+use banyan_management::common::DeviceId;
 use banyan_model::{Path, security::KeyRef};
 use parking_lot::RwLock;
 use std::{collections::HashMap, net::SocketAddr, sync::Arc, time::Duration};

@@ -4,7 +4,7 @@
 //! it, whatever fails meanwhile.
 
 use banyan_client::{Client, RequestError};
-use banyan_management::cwmp::{Command, CommandEnd, CommandKind, SendRecord};
+use banyan_management::common::{Command, CommandEnd, CommandKind, SendRecord};
 use banyan_model::{
     Body, Entity, Method, Operation, Path, Representation, RequestPrimitive, ResourceType, StatusCode,
     Timestamp, Value, command_values, execute, primitive::Conditions, query::OpenCommand,

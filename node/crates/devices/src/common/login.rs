@@ -10,7 +10,8 @@ use banyan_client::RequestError;
 use banyan_edge_core::{config::SharedConfig, guard::REMOVED};
 use banyan_http::{Response, identity::certificate_alias};
 use banyan_management::{
-    cwmp::{DeviceId, Inform},
+    common::DeviceId,
+    cwmp::Inform,
     login::{self, Login, Nonce, Nonces},
 };
 use banyan_model::{Path, Scl, security::KeyRef};

@@ -4,7 +4,10 @@
 //! that there is no proxy does it count (decision 61).
 
 use super::{login::Proof, trace::Trace};
-use banyan_management::cwmp::{DeviceId, NAMES_MAX, Session};
+use banyan_management::{
+    common::DeviceId,
+    cwmp::{NAMES_MAX, Session},
+};
 use banyan_model::{Path, query::DeviceState};
 use http::{HeaderMap, header};
 use lru::LruCache;

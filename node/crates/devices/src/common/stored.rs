@@ -1,7 +1,7 @@
 //! The resource tree as devices need it: objects of their own data models, and requests in the name of the SCL.
 
 use banyan_client::{Client, RequestError};
-use banyan_management::cwmp::{Fault, ObjectReport};
+use banyan_management::{common::Fault, cwmp::ObjectReport};
 use banyan_model::{
     Body, Entity, Method, Operation, Path, RequestPrimitive, ResponsePrimitive, Scl, StatusCode, Value,
     primitive::Conditions,

@@ -6,7 +6,7 @@ use super::session::{Reply, Session, SessionError, invalid};
 use crate::common::{commands, now};
 use banyan_coap::protocol::{Code, Message, TEXT, option};
 use banyan_management::{
-    cwmp::{Command, CommandEnd, CommandKind, Fault},
+    common::{Command, CommandEnd, CommandKind, Fault},
     edit::Outcome,
     lwm2m::{
         Entry, ResourcePath, Value,

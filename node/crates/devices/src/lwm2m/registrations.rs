@@ -6,7 +6,7 @@ use crate::common::{
     stored::{PARAMETERS, check_status},
 };
 use banyan_coap::protocol::{Answer, Code, Link, Message, mapping::entity_tag, option};
-use banyan_management::{cwmp::DeviceId, lwm2m::Registration};
+use banyan_management::{common::DeviceId, lwm2m::Registration};
 use banyan_model::{
     Body, Entity, Method, Path, Representation, ResourceType, StatusCode, Timestamp, Value, value::Element,
 };

@@ -5,7 +5,8 @@ use super::{Device, LwM2m};
 use crate::common::{trace::Trace, writer::Statement};
 use banyan_coap::protocol::{Code, LinkError, Message, OCTETS, TEXT, option};
 use banyan_management::{
-    cwmp::{Fault, ObjectReport},
+    common::Fault,
+    cwmp::ObjectReport,
     edit::Outcome,
     lwm2m::{self, Entry, Registration, ResourcePath, TLV, Value, objects, tlv},
 };

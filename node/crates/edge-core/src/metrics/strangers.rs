@@ -2,7 +2,7 @@
 //!
 //! Every device is asked to log in once. One that does not do so has no password, or cannot use it, and nothing else would tell.
 
-use banyan_management::cwmp::DeviceId;
+use banyan_management::common::DeviceId;
 use banyan_program::clock;
 use banyan_proto::v1::RefusedDevice;
 use parking_lot::Mutex;

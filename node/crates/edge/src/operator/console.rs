@@ -1,17 +1,18 @@
 //! The console's own way to the tree, which accepts the entity in `From` without proof.
 
 use banyan_console::SclAccess;
-use banyan_edge_core::{inbound::EdgeBinding, web::cluster_unknown};
+use banyan_edge_core::{
+    inbound::{EdgeBinding, OnceOpen},
+    web::cluster_unknown,
+};
 use banyan_http::{Binding, Response, Service};
 use banyan_net::Peer;
 use http::Request;
 use hyper::body::Incoming;
-use std::sync::OnceLock;
-use tracing::error;
 
 /// Opens when the cluster is found; used by the console only.
 #[derive(Default)]
-pub(crate) struct OperatorDoor(OnceLock<OperatorBinding>);
+pub(crate) struct OperatorDoor(OnceOpen<OperatorBinding>);
 
 pub(super) struct OperatorBinding {
     pub(super) binding: EdgeBinding,
@@ -23,9 +24,7 @@ pub(super) struct OperatorBinding {
 
 impl OperatorDoor {
     pub(super) fn open(&self, operator: OperatorBinding) {
-        if self.0.set(operator).is_err() {
-            error!("the door was open already");
-        }
+        self.0.open(operator);
     }
 }
 

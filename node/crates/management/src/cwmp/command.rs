@@ -5,7 +5,8 @@
 //!
 //! Its age counts last, when the device has nothing more to say: a report that comes late is a report.
 
-use super::message::{Completion, DeviceResponse, Event, Fault};
+use super::message::{Completion, DeviceResponse, Event};
+use crate::common::{Command, CommandEnd, CommandKind, Fault};
 
 /// Seconds within which a device restarts after it was told to.
 const RESTART_WITHIN: u64 = 600;
@@ -21,54 +22,6 @@ const KEY_MAX: usize = 32;
 /// Most characters of an argument; the URL of software may have more.
 const ARGUMENT_MAX: usize = 256;
 const SOFTWARE_URL_MAX: usize = 1_024;
-
-/// A command of an application, as the tree stores it.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Command {
-    /// Its name, by which the device reports its end.
-    pub key: String,
-    /// The order to the device.
-    pub kind: CommandKind,
-    /// Names and values.
-    pub arguments: Vec<(String, String)>,
-    /// `None`: it waits to be sent.
-    pub send_record: Option<SendRecord>,
-    /// True if its issuer has cancelled it.
-    pub is_cancelled: bool,
-}
-
-/// The record of a command that was sent.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct SendRecord {
-    /// Seconds since 1970.
-    pub at: u64,
-    /// The device's software then.
-    pub software: String,
-}
-
-/// An order to a device: `cmdType` of a mgmtCmd.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[allow(missing_docs)]
-pub enum CommandKind {
-    Reboot,
-    Reset,
-    Download,
-    Upload,
-    ScheduleDownload,
-    ScheduleInform,
-    ChangeSoftware,
-}
-
-/// The end of a command.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct CommandEnd {
-    /// Its name.
-    pub key: String,
-    /// `None` if it succeeded.
-    pub fault: Option<Fault>,
-    /// Further results by name.
-    pub results: Vec<(&'static str, String)>,
-}
 
 /// Code of a fault that the server itself reports, as the device would.
 const DENIED: &str = "9001";

@@ -3,7 +3,10 @@
 //! Answers have the version and the ID of the device's message.
 
 use super::request::envelope;
-use crate::document::{DocumentError, Element};
+use crate::{
+    common::{DeviceId, Fault},
+    document::{DocumentError, Element},
+};
 
 /// A message of a device with what its answer repeats.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -94,25 +97,6 @@ pub struct Completion {
     pub start: String,
     /// Time of the end.
     pub complete: String,
-}
-
-/// A failure, in the words of the device.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Fault {
-    /// The code of CWMP, not that of SOAP.
-    pub code: String,
-    /// Its text, with all parameters that it names.
-    pub text: String,
-}
-
-/// The identity of a device, as it states it.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[allow(missing_docs)]
-pub struct DeviceId {
-    pub manufacturer: String,
-    pub oui: String,
-    pub product_class: String,
-    pub serial_number: String,
 }
 
 /// Reason why a message cannot be read.

@@ -1,9 +1,7 @@
 //! The messages of the server. They never begin with an XML declaration: some devices end the session at one.
 
-use super::{
-    command::{Command, CommandKind},
-    message::Parameter,
-};
+use super::message::Parameter;
+use crate::common::{Command, CommandKind};
 use quick_xml::escape::partial_escape;
 use std::fmt::Write;
 

@@ -18,11 +18,12 @@ mod plan;
 pub use findings::{ObjectReport, TableReport};
 
 use super::{
-    command::{Command, CommandEnd, end_by_completion},
-    message::{DeviceId, Envelope, Event, Fault, Inform, Message, Parameter},
+    command::end_by_completion,
+    message::{Envelope, Event, Inform, Message, Parameter},
     request,
 };
 use crate::{
+    common::{Command, CommandEnd, DeviceId, Fault},
     edit::{Addition, Change, Outcome},
     location::Position,
     mapping::{LOCATION, Mapping, Object},

@@ -9,7 +9,7 @@ use super::{
     work::command,
 };
 use crate::{
-    cwmp::Fault,
+    common::Fault,
     edit::{Addition, Change, Outcome},
 };
 use std::{

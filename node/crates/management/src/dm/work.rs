@@ -12,7 +12,8 @@ use super::{
     session::{Command, CommandId, Operation, Report},
 };
 use crate::{
-    cwmp::{self, CommandEnd, CommandKind, DeviceId, Fault, SessionPlan},
+    common::{self, CommandEnd, CommandKind, DeviceId, Fault},
+    cwmp::SessionPlan,
     edit::Outcome,
     location::Position,
     mapping::{Mapping, Object},
@@ -46,9 +47,9 @@ pub struct Work {
     /// Nodes of which the leaves are wanted, too.
     objects: Vec<String>,
     edits: Edits,
-    waiting: VecDeque<cwmp::Command>,
+    waiting: VecDeque<common::Command>,
     /// Commands of earlier sessions whose end the device has not reported.
-    earlier_commands: Vec<cwmp::Command>,
+    earlier_commands: Vec<common::Command>,
     running: Option<RunningCommand>,
     outcomes: Vec<Outcome>,
     /// Commands for which the last message had no room.
@@ -61,7 +62,7 @@ pub struct Work {
 
 #[derive(Debug)]
 struct RunningCommand {
-    command: cwmp::Command,
+    command: common::Command,
     /// Nodes that have not been tried.
     nodes: VecDeque<String>,
     progress: Progress,
@@ -248,14 +249,14 @@ impl Work {
     /// Ends the commands that were sent too long ago. Comes last: the device has said all that it has to say.
     fn end_overdue(&mut self) {
         let now = self.now;
-        let is_overdue = |command: &cwmp::Command| {
+        let is_overdue = |command: &common::Command| {
             let minutes = command.argument("minutes").parse().unwrap_or(USUAL_MINUTES).min(MINUTES_MAX);
             command.send_record.as_ref().is_some_and(|send_record| now > send_record.at + 60 * minutes)
         };
         let (overdue, earlier_commands) =
             std::mem::take(&mut self.earlier_commands).into_iter().partition(is_overdue);
         self.earlier_commands = earlier_commands;
-        let overdue: Vec<cwmp::Command> = overdue;
+        let overdue: Vec<common::Command> = overdue;
         let text = "outcome unknown: the device did not report it in time";
         self.outcomes.extend(overdue.iter().map(|command| end_of(command, Some(("9002", text)))));
     }
@@ -341,7 +342,7 @@ fn fault(code: &str, text: &str) -> Fault {
     Fault { code: code.to_owned(), text: text.to_owned() }
 }
 
-fn end_of(command: &cwmp::Command, end: Option<(&str, &str)>) -> Outcome {
+fn end_of(command: &common::Command, end: Option<(&str, &str)>) -> Outcome {
     let fault = end.map(|(code, text)| fault(code, text));
     Outcome::Ended(CommandEnd { key: command.key.clone(), fault, results: Vec::new() })
 }
@@ -351,15 +352,15 @@ mod tests {
     use super::*;
     use crate::dm::session::{Alert, Answer};
 
-    fn command(key: &str, kind: CommandKind) -> cwmp::Command {
+    fn command(key: &str, kind: CommandKind) -> common::Command {
         let arguments = match kind {
             CommandKind::Download => vec![("url".to_owned(), "http://files/1".to_owned())],
             _ => Vec::new(),
         };
-        cwmp::Command { key: key.to_owned(), kind, arguments, send_record: None, is_cancelled: false }
+        common::Command { key: key.to_owned(), kind, arguments, send_record: None, is_cancelled: false }
     }
 
-    fn work(commands: Vec<cwmp::Command>) -> Work {
+    fn work(commands: Vec<common::Command>) -> Work {
         let mut work = Work::new(SessionPlan { commands, ..SessionPlan::default() }, 1_000_000);
         assert!(matches!(work.next_step(), NextStep::Send(questions) if questions.len() == 7));
         work
@@ -452,9 +453,9 @@ mod tests {
     #[test]
     fn a_late_report_counts_and_silence_has_the_time_of_the_command() {
         let began = |minutes_ago: u64, minutes: Option<&str>| {
-            let sent = cwmp::SendRecord { at: 1_000_000 - 60 * minutes_ago, software: String::new() };
+            let sent = common::SendRecord { at: 1_000_000 - 60 * minutes_ago, software: String::new() };
             let arguments = minutes.map(|minutes| ("minutes".to_owned(), minutes.to_owned()));
-            cwmp::Command {
+            common::Command {
                 send_record: Some(sent),
                 arguments: arguments.into_iter().collect(),
                 ..command("k", CommandKind::Download)

@@ -5,7 +5,7 @@
 
 use super::WakeError;
 use banyan_edge_core::metrics::Strangers;
-use banyan_management::cwmp::DeviceId;
+use banyan_management::common::DeviceId;
 use banyan_model::Path;
 use banyan_program::error_chain::with_causes;
 use http::StatusCode;

@@ -1,10 +1,7 @@
 //! The parameters that a device has told in a session, and the wanted objects that are known completely.
 
 use super::{ROOTS, UNKNOWN_NAME};
-use crate::{
-    cwmp::message::{Fault, Parameter},
-    edit::is_secret,
-};
+use crate::{common::Fault, cwmp::message::Parameter, edit::is_secret};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Most octets of a value that is kept. TR-181 has none above 32 KiB; a vendor's own can be a whole log.

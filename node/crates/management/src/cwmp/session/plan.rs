@@ -4,8 +4,10 @@
 //! A restart comes last, because a device forgets what it is told after one.
 
 use super::{Question, Selection, Session, SessionPlan, UNKNOWN_NAME};
-use crate::cwmp::{command::Command, message::Fault};
-use crate::edit::Outcome;
+use crate::{
+    common::{Command, Fault},
+    edit::Outcome,
+};
 use std::{collections::BTreeMap, mem};
 
 impl Session {

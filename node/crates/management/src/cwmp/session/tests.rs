@@ -1,6 +1,7 @@
 use super::*;
 use crate::{
-    cwmp::{CommandKind, Completion, DeviceResponse, SendRecord},
+    common::{CommandKind, SendRecord},
+    cwmp::{Completion, DeviceResponse},
     document::Element,
 };
 
