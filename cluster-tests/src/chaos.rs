@@ -132,7 +132,7 @@ fn possible_faults(mut kinds: Vec<Fault>) -> (Option<Arc<Lan>>, Vec<Fault>) {
         }
     };
     if let Err(why) = lan.make_bad(0, 1, 1) {
-        skip::report("netem", format_args!("no loss or delay is injected: {why}"));
+        skip::report("traffic-control", format_args!("no loss or delay is injected: {why}"));
         kinds.retain(|kind| *kind != Fault::BadLines);
     }
     lan.mend();

@@ -168,12 +168,17 @@ impl Lan {
         tc(&["qdisc", "add", "dev", OWN, "root", "handle", "1:", "htb", "default", "0"])?;
         let class = ["class", "add", "dev", OWN, "parent", "1:", "classid", "1:1"];
         tc(&[&class[..], &SLOW, &["2000"]].concat())?;
+        // nft rejects a comparison with 100, which the random number never reaches.
+        let share = |percent| {
+            if percent < 100 { format!("numgen random mod 100 < {percent}") } else { String::new() }
+        };
+        let (lost, delayed) = (share(loss_percent), share(delay_percent));
         let rules = format!(
             "add table inet line
              add chain inet line in {{ type filter hook prerouting priority 0; }}
              add chain inet line out {{ type filter hook postrouting priority 0; }}
-             add rule inet line in iifname {OWN} numgen random mod 100 < {loss_percent} drop
-             add rule inet line out oifname {OWN} numgen random mod 100 < {delay_percent} meta priority set 1:1"
+             add rule inet line in iifname {OWN} {lost} drop
+             add rule inet line out oifname {OWN} {delayed} meta priority set 1:1"
         );
         output(Command::new("ip").args(["netns", "exec", name, "nft", &rules])).map(drop)
     }
@@ -251,7 +256,7 @@ mod tests {
         };
         let good = measure();
         if let Err(why) = lan.make_bad(1, 0, 100) {
-            return banyan_testkit::skip::report("netem", why);
+            return banyan_testkit::skip::report("traffic-control", why);
         }
         let bad = measure();
         lan.mend();

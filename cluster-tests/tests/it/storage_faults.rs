@@ -224,7 +224,7 @@ fn a_node_whose_disk_does_not_answer_says_so_and_leads_nothing() {
         cluster.disk(silent).mend();
         ready_again(&cluster, silent).await;
         let log = cluster.node_log(silent);
-        assert!(log.contains("ERROR banyan::roles::node::disk: the disk does not answer"), "{log}");
+        assert!(log.contains("ERROR banyan_member::node::disk: the disk does not answer"), "{log}");
         let histories = load.check(&cluster).await;
         eprintln!("{} writes; longest gap {:?}", acknowledged(&histories), longest_gap(&histories));
         assert!(histories.iter().flatten().all(|write| write.answer == Answer::Acknowledged));
@@ -250,7 +250,7 @@ fn a_node_whose_disk_is_full_leaves_the_others_to_it_and_comes_back() {
         leads_nothing(&cluster, 0).await;
         small.free_space();
         ready_again(&cluster, 0).await;
-        assert!(cluster.node_log(0).contains("ERROR banyan::roles::node::disk: the disk is nearly full"));
+        assert!(cluster.node_log(0).contains("ERROR banyan_member::node::disk: the disk is nearly full"));
 
         small.fill_until(0);
         ends(&mut cluster, 0);

@@ -59,9 +59,9 @@ mod tests {
     #[test]
     fn with_a_list_only_its_prerequisites_may_be_missing() {
         for (allowed, expected) in
-            [(None, true), (Some(""), false), (Some("shared,netem"), true), (Some("shared,net"), false)]
+            [(None, true), (Some(""), false), (Some("shared,mount"), true), (Some("shared,mounts"), false)]
         {
-            assert_eq!(is_allowed("netem", allowed), expected, "{allowed:?}");
+            assert_eq!(is_allowed("mount", allowed), expected, "{allowed:?}");
         }
     }
 }
