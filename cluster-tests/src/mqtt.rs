@@ -3,6 +3,7 @@
 
 mod connection;
 
+use banyan_testkit::mqtt::{packet, text};
 use std::io;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -152,15 +153,4 @@ impl Peer {
     pub async fn acknowledge(&mut self, id: [u8; 2]) -> io::Result<()> {
         self.stream.write_all(&[0x40, 2, id[0], id[1]]).await
     }
-}
-
-fn text(text: &str) -> Vec<u8> {
-    let length = u16::try_from(text.len()).expect("a short text");
-    [&length.to_be_bytes(), text.as_bytes()].concat()
-}
-
-fn packet(first: u8, parts: &[&[u8]]) -> Vec<u8> {
-    let body = parts.concat();
-    let length = u8::try_from(body.len()).ok().filter(|length| *length < 0x80).expect("a short packet");
-    [&[first, length], body.as_slice()].concat()
 }

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use banyan_testkit::mqtt::{packet, text};
 use cluster_tests::cluster::Config;
 use cluster_tests::invariant::instances;
 use cluster_tests::mqtt::{Peer, Publisher, ServerPacket};
@@ -331,14 +332,4 @@ async fn read_packet(stream: &mut TcpStream) -> (u8, Vec<u8>) {
     let mut body = vec![0; stream.read_u8().await.expect("a length").into()];
     stream.read_exact(&mut body).await.expect("a body");
     (first, body)
-}
-
-fn packet(first: u8, parts: &[&[u8]]) -> Vec<u8> {
-    let body = parts.concat();
-    let length = u8::try_from(body.len()).ok().filter(|length| *length < 0x80).expect("a short packet");
-    [&[first, length], body.as_slice()].concat()
-}
-
-fn text(text: &str) -> Vec<u8> {
-    [&[0, u8::try_from(text.len()).expect("a short text")], text.as_bytes()].concat()
 }

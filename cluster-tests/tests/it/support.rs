@@ -18,8 +18,8 @@ use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::sleep;
 
-/// Number of shares of the machine. Tests run in parallel while there are shares left. Each waits in a thread, so give
-/// them as many as there are tests (`RUST_TEST_THREADS`).
+/// Number of shares of the machine. Tests run in parallel while there are shares left. Each waits in its own
+/// thread, which `build.rs` provides.
 const SHARES: u32 = 6;
 static MACHINE: Semaphore = Semaphore::const_new(SHARES as usize);
 /// Pause between two attempts to get shares.

@@ -1,5 +1,6 @@
 //! An MQTT 5 client with QoS 1, over TCP or WebSocket. It rejects malformed packets as strictly as Mosquitto does.
 
+use banyan_testkit::mqtt::{text, variable_integer};
 use std::collections::VecDeque;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -223,18 +224,4 @@ fn take_bytes<'a>(input: &mut &'a [u8]) -> Option<&'a [u8]> {
 fn take_variable_integer(input: &mut &[u8]) -> Option<usize> {
     let length = 1 + input.iter().take(4).position(|byte| byte & 0x80 == 0)?;
     Some(input.split_off(..length)?.iter().rev().fold(0, |value, byte| value << 7 | usize::from(byte & 0x7f)))
-}
-
-fn variable_integer(mut value: usize) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    while value >= 0x80 {
-        bytes.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    bytes.push(value as u8);
-    bytes
-}
-
-fn text(text: &str) -> Vec<u8> {
-    [&u16::try_from(text.len()).expect("a short text").to_be_bytes(), text.as_bytes()].concat()
 }

@@ -5,7 +5,10 @@ mod sessions;
 
 use super::{Running, node::Node, start_with, until_ready};
 use banyan_model::{Path, StatusCode};
-use banyan_testkit::wait::until;
+use banyan_testkit::{
+    mqtt::{packet, text},
+    wait::until,
+};
 use std::{
     net::SocketAddr,
     time::{Duration, Instant},
@@ -20,17 +23,6 @@ const ACCEPTED: [u8; 4] = [0x20, 2, 0, 0];
 const SOON: Duration = Duration::from_secs(10);
 
 struct Device(TcpStream);
-
-fn packet(first: u8, parts: &[&[u8]]) -> Vec<u8> {
-    let body = parts.concat();
-    let length = u8::try_from(body.len()).expect("a short packet");
-    assert!(length < 0x80);
-    [&[first, length], &body[..]].concat()
-}
-
-fn text(text: &str) -> Vec<u8> {
-    [&[0, u8::try_from(text.len()).expect("short")], text.as_bytes()].concat()
-}
 
 impl Device {
     /// Sends a CONNECT. `fields`: the client id, then topic and message of a will, or a password after an empty user.

@@ -12,6 +12,7 @@ use banyan_mqtt::protocol::{
     value,
 };
 use banyan_net::Peer;
+use banyan_testkit::mqtt::{packet, text};
 use std::{
     num::{NonZeroU16, NonZeroU32},
     time::{Duration, Instant},
@@ -28,25 +29,6 @@ const LIMITS: Limits = Limits {
     in_flight_max: NonZeroU16::new(20).unwrap(),
     packet_timeout: Duration::from_secs(30),
 };
-
-/// Returns a packet with its length.
-fn packet(first: u8, body: &[&[u8]]) -> Vec<u8> {
-    let body = body.concat();
-    let mut packet = vec![first];
-    let mut length = body.len();
-    loop {
-        let rest = length >> 7;
-        packet.push(u8::try_from(length & 0x7f).unwrap() | if rest > 0 { 0x80 } else { 0 });
-        length = rest;
-        if length == 0 {
-            return [packet, body].concat();
-        }
-    }
-}
-
-fn text(text: &str) -> Vec<u8> {
-    [&u16::try_from(text.len()).unwrap().to_be_bytes(), text.as_bytes()].concat()
-}
 
 /// A CONNECT with a keep-alive of 60 s. `properties` are those of version 5.
 fn connect(level: u8, flags: u8, properties: &[u8], payload: &[&str]) -> Vec<u8> {
