@@ -5,7 +5,7 @@
 //!
 //! [`TopicRules`] decide where the values of a topic go and under which topic they come back, [`log_in`] identifies clients as
 //! the HTTP binding does, and [`value::store`] makes a request of a message. What real clients send, and what they make of an answer, is tested in
-//! `tests/it/mqtt.rs`: a refused message, for example, never ends its connection, because the client would send it first
+//! `tests/it/protocol.rs`: a refused message, for example, never ends its connection, because the client would send it first
 //! thing after each reconnect.
 
 mod codec;
