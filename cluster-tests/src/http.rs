@@ -122,6 +122,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         self.open = false;
         self.buffer.clear();
         self.stream.write_all(request).await.map_err(Error::Broken)?;
+        // TLS keeps the end of a large request in its buffer if the socket is full.
+        self.stream.flush().await.map_err(Error::Broken)?;
         let head = loop {
             if let Some(head) = parse_head(&self.buffer, no_body)? {
                 // Another response follows a 1xx.
