@@ -57,8 +57,10 @@ fn a_device_is_observed_again_after_each_registration() {
     with_scl(async |scl| {
         let device = Device::registered(scl, "forgetful", "", |_| {}).await;
         device.state().observations.clear();
+        device.state().set(TEMPERATURE, 7.5);
         assert_eq!(device.register("").await, Code::CREATED);
-        until("the server observes again", || device.state().observations.contains_key(TEMPERATURE)).await;
+        // The server does not order a notification after the response to Observe while it is storing that.
+        scl.wait_for_temperature("forgetful", 7.5).await;
         device.state().change(TEMPERATURE, 8.5);
         scl.wait_for_temperature("forgetful", 8.5).await;
     });
