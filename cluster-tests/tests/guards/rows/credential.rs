@@ -22,6 +22,8 @@ pub(super) struct Trial<'a> {
     site: &'a Site,
     pub(super) edge: &'a Server,
     pub(super) account: Account,
+    /// True if the container was deleted together with the credential. A subscription may then end for either reason.
+    pub(super) is_container_deleted: bool,
     client: Client,
 }
 
@@ -45,7 +47,7 @@ impl<'a> Trial<'a> {
             // The next poll has been started. No response tells that it has arrived, so it gets some time.
             sleep(Duration::from_millis(500)).await;
         }
-        Ok(Trial { site, edge, account, client })
+        Ok(Trial { site, edge, account, is_container_deleted: false, client })
     }
 
     /// Checks the effect of the credential's end.
@@ -101,6 +103,7 @@ impl<'a> Trial<'a> {
                     require(value != SECRET.as_bytes(), || "new values are still delivered".to_owned())?
                 }
                 Err(failure) if is_end(&failure) => return Ok(()),
+                Err(Failure { reason: Reason::NotFound, .. }) if self.is_container_deleted => return Ok(()),
                 // A client polls again after an outage.
                 Err(Failure { reason: Reason::Busy, .. }) => sleep(GRACE).await,
                 Err(failure) => return Err(format!("the subscription ends with {failure}").into()),

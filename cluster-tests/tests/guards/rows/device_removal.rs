@@ -30,8 +30,9 @@ pub(super) async fn removed(site: &Site, edges: [&Server; 2], column: Column) ->
 pub(super) async fn deleted(site: &Site, edges: [&Server; 2], column: Column) -> Cell {
     applies(column)?;
     let check = async |edge, other: &Server| {
-        let trial = Trial::open(site, edge, site.device_account(column).await?).await?;
+        let mut trial = Trial::open(site, edge, site.device_account(column).await?).await?;
         other.delete(&trial.account.container.owner).await?;
+        trial.is_container_deleted = true;
         trial.verify().await
     };
     at_both(edges, check).await.map(drop)
