@@ -36,7 +36,9 @@ fn an_application_adds_and_deletes_an_object_of_a_device() {
                 expect("a row", 201, application.create(&table, &port("m2m:id=\"web\"", "8080")).await);
                 wait_for_element(&mut application, "ports/web", "originalMO", "Device.NAT.PortMapping.1.").await;
                 let web = format!("{table}/web");
-                expect("another port", 200, application.update(&web, &port("", "8081")).await);
+                // The response has no body if the node cannot read the members after the write.
+                let status = application.update(&web, &port("", "8081")).await.expect("a response").status;
+                assert!(matches!(status, 200 | 204), "another port: {status}");
                 assert_eq!(device.value("Device.NAT.PortMapping.1.ExternalPort").as_deref(), Some("8081"));
                 expect("no row", 204, application.delete(&web).await);
                 assert_eq!(device.value("Device.NAT.PortMapping.1.ExternalPort"), None);

@@ -106,11 +106,25 @@ fn a_name_has_one_holder_and_none_is_claimed_for_ever() {
                     register_patiently(&edges[1], &ids[1], name)
                 );
                 let is_registered = |response: &Response| matches!(response.code, 2001 | 4117);
-                assert!(
-                    is_registered(&a) != is_registered(&b) && [a.code, b.code].contains(&4105),
-                    "{name}: {a:?} and {b:?}"
-                );
-                (name.clone(), ids[usize::from(is_registered(&b))].clone())
+                let codes = [a.code, b.code];
+                let winner = match (is_registered(&a), is_registered(&b)) {
+                    (true, false) if b.code == 4105 => ids[0].clone(),
+                    (false, true) if a.code == 4105 => ids[1].clone(),
+                    // The winner's first attempt got no response and was applied while its second one waited for the name.
+                    _ if codes == [4105, 4105] => {
+                        let mut administrator = Application::new(&edges[0], "CAdmin");
+                        let shown = administrator
+                            .retrieve(&format!("cse-in/{name}"))
+                            .await
+                            .expect("an answer")
+                            .expect(2000);
+                        ids.into_iter()
+                            .find(|id| shown["m2m:ae"]["aei"] == **id)
+                            .expect("one of the two has the name")
+                    }
+                    _ => panic!("{name}: {a:?} and {b:?}"),
+                };
+                (name.clone(), winner)
             });
             let kill = async {
                 sleep(Duration::from_millis(60)).await;

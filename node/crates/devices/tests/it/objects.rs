@@ -50,7 +50,7 @@ fn a_written_lifetime_changes_the_registration() {
         let server = scl.show("brief", "./1/0").await;
         assert_eq!(device.update().await, Code::CHANGED);
         scl.wait_for_text(&server, "86400").await;
-        scl.expect(200, "PUT", &server, Some(json!({"mgmtObj": {"{urn:banyan:oma-dm}r1": "3600"}}))).await;
+        scl.update(&server, json!({"mgmtObj": {"{urn:banyan:oma-dm}r1": "3600"}})).await;
         scl.wait_for_text("/m2m/scls/brief/mgmtObjs/registration", r#"lifetime":"3600""#).await;
     });
 }

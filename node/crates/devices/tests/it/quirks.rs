@@ -32,7 +32,7 @@ fn a_notification_may_come_before_the_response_to_its_write() {
         let _device =
             Device::registered(scl, "hasty", "", |device| device.quirk = Some(Quirk::NotifiesFirst)).await;
         let sensor = scl.show("hasty", "./3303/0").await;
-        scl.expect(200, "PUT", &sensor, Some(json!({"mgmtObj": {"{urn:banyan:oma-dm}r5700": "9.5"}}))).await;
+        scl.update(&sensor, json!({"mgmtObj": {"{urn:banyan:oma-dm}r5700": "9.5"}})).await;
         scl.wait_for_temperature("hasty", 9.5).await;
     });
 }

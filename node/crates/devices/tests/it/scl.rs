@@ -116,6 +116,12 @@ impl Scl {
         response
     }
 
+    /// Updates a resource. The response has no body if the node cannot read the members after the write.
+    pub(crate) async fn update(&self, path: &str, body: Value) {
+        let response = self.send("PUT", path, "application/json", Some(body)).await;
+        assert!(matches!(response.status().as_u16(), 200 | 204), "PUT {path}: {response:?}");
+    }
+
     pub(crate) async fn text_at(&self, path: &str) -> String {
         self.send("GET", path, "application/json, */*;q=0.1", None).await.into_body()
     }
