@@ -110,7 +110,7 @@ fn a_name_has_one_holder_and_none_is_claimed_for_ever() {
                 let winner = match (is_registered(&a), is_registered(&b)) {
                     (true, false) if b.code == 4105 => ids[0].clone(),
                     (false, true) if a.code == 4105 => ids[1].clone(),
-                    // The winner's first attempt got no response and was applied while its second one waited for the name.
+                    // Probably the winner's retry met its own first attempt. One of the two must still hold the name.
                     _ if codes == [4105, 4105] => {
                         let mut administrator = Application::new(&edges[0], "CAdmin");
                         let shown = administrator
