@@ -435,14 +435,20 @@ impl Groups {
         if heard.is_some() {
             awake_groups.clear();
         }
-        for (groups, wait) in [(rested_groups, lease_left), (awake_groups, lease)] {
+        // The replicas of a rested group have equal logs, so any of them can win. In an awake group, only the one with
+        // the longest log may be able to, and its turn can come before a lease that a late append has renewed is over.
+        let campaigns = [(rested_groups, lease_left, Duration::ZERO), (awake_groups, lease, lease)];
+        for (groups, wait, repeat_for) in campaigns {
             if !groups.is_empty() {
                 tracing::info!(peer = peer.0, groups = groups.len(), "a leader is gone");
-                task::spawn_on(&self.runtime, Groups::campaign(self.me.clone(), peer, heard, groups, wait));
+                let campaign = Groups::campaign(self.me.clone(), peer, heard, groups, wait, repeat_for);
+                task::spawn_on(&self.runtime, campaign);
             }
         }
     }
 
+    /// Campaigns in this node's turn after `wait`, and in its later turns within `repeat_for`.
+    ///
     /// Holds the groups only while it is working, so that it does not keep a node open that is shutting down.
     async fn campaign(
         groups: Weak<Groups>,
@@ -450,8 +456,10 @@ impl Groups {
         heard: Option<Instant>,
         orphans: Vec<(Group, u64)>,
         wait: Duration,
+        repeat_for: Duration,
     ) {
         tokio::time::sleep(wait).await;
+        let begun = Instant::now();
         for turn in 0.. {
             let Some(this) = groups.upgrade() else { return };
             let mut waiting = false;
@@ -462,14 +470,12 @@ impl Groups {
                 if !orphaned || is_back || group.inner.shared.is_silent() {
                     continue;
                 }
-                match my_turn(group, peer) {
-                    Some(mine) if mine == turn => {
-                        // A stopped group needs no leader here.
-                        let _ = group.inner.raft.trigger().elect(true).await;
-                    }
-                    Some(mine) => waiting |= mine > turn,
-                    None => {}
+                let Some((mine, voters)) = my_turn(group, peer) else { continue };
+                if turn % voters == mine {
+                    // A stopped group needs no leader here.
+                    let _ = group.inner.raft.trigger().elect(true).await;
                 }
+                waiting |= mine > turn || begun.elapsed() < repeat_for;
             }
             drop(this);
             if !waiting {
@@ -480,16 +486,16 @@ impl Groups {
     }
 }
 
-/// Returns the turn of this node among the remaining voters; each group starts with a different voter. `None` if this
-/// node has no vote.
-fn my_turn(group: &Group, lost_peer: NodeId) -> Option<usize> {
+/// Returns the turn of this node among the remaining voters, and their number; each group starts with a different voter.
+/// `None` if this node has no vote.
+fn my_turn(group: &Group, lost_peer: NodeId) -> Option<(usize, usize)> {
     let metrics = group.inner.raft.metrics();
     let voters: BTreeSet<NodeId> =
         metrics.borrow_watched().membership_config.membership().voter_ids().collect();
     let remaining_voters: Vec<NodeId> = voters.into_iter().filter(|voter| *voter != lost_peer).collect();
     let me = remaining_voters.iter().position(|voter| *voter == group.inner.shared.node)?;
     let first = usize::try_from(group.id().0 % remaining_voters.len() as u64).expect("less than a length");
-    Some((me + remaining_voters.len() - first) % remaining_voters.len())
+    Some(((me + remaining_voters.len() - first) % remaining_voters.len(), remaining_voters.len()))
 }
 
 /// Creates or empties the folder: snapshots in transfer do not outlive the process.

@@ -4,6 +4,7 @@
 
 mod alone;
 mod cluster;
+mod failover;
 mod hibernation;
 mod leaderless;
 mod start;
