@@ -191,7 +191,9 @@ mod tests {
         });
         let client = tls::client(&server.certificate, Some(&device)).expect("settings");
         let taken = bootstrap(&format!("localhost:{port}"), client).await;
-        (taken, receiver.await.ok())
+        let exported = tokio::time::timeout(std::time::Duration::from_secs(30), receiver).await;
+        let Ok(exported) = exported else { panic!("the client has not connected: {taken:?}") };
+        (taken, exported.ok())
     }
 
     #[tokio::test]
