@@ -1,27 +1,31 @@
 //! Waits for conditions by polling them, instead of sleeping for a fixed time.
 
 use std::{fmt::Display, time::Duration};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 
-/// Timeout for a condition that should hold at once. It is long because tests share the machine.
+/// Timeout for a condition that should hold immediately. It is long because tests share the machine.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
 
 const INTERVAL_MIN: Duration = Duration::from_millis(5);
 const INTERVAL_MAX: Duration = Duration::from_millis(100);
 
-/// Repeats an attempt until it succeeds, and returns its value. After the timeout it panics with the last error.
+/// Repeats an attempt until it succeeds, and returns its value. After the timeout it panics with the last error, also
+/// if an attempt hangs.
 pub async fn eventually<T, E: Display>(
     timeout: Duration,
     mut attempt: impl AsyncFnMut() -> Result<T, E>,
 ) -> T {
     let start = Instant::now();
-    loop {
-        match attempt().await {
-            Ok(value) => return value,
-            Err(error) => assert!(start.elapsed() < timeout, "timeout after {timeout:?}: {error}"),
+    let mut last_error = "the first attempt has not ended".to_owned();
+    while start.elapsed() <= timeout {
+        match timeout_at(start + timeout, attempt()).await {
+            Ok(Ok(value)) => return value,
+            Ok(Err(error)) => last_error = error.to_string(),
+            Err(_) => break,
         }
         sleep((start.elapsed() / 10).clamp(INTERVAL_MIN, INTERVAL_MAX)).await;
     }
+    panic!("timeout after {timeout:?}: {last_error}");
 }
 
 /// Waits up to [`TIMEOUT`] until `value` returns one.
@@ -47,5 +51,11 @@ mod tests {
     #[should_panic(expected = "timeout after 30s: the impossible")]
     async fn a_condition_that_never_holds_fails_the_test() {
         until("the impossible", || false).await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    #[should_panic(expected = "timeout after 30s: the first attempt has not ended")]
+    async fn an_attempt_that_hangs_fails_the_test() {
+        until_async("a response", std::future::pending).await;
     }
 }
