@@ -10,6 +10,7 @@ use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD, URL_SAFE_NO_PAD
 use cluster_tests::certificates::openssl_options;
 use cluster_tests::cluster::{Cluster, Config};
 use cluster_tests::device::Device;
+use memchr::memmem;
 
 use super::LIMIT;
 use super::peer::{self, Peer, hex};
@@ -47,7 +48,7 @@ impl Secret {
     }
 
     fn is_in(&self, octets: &[u8]) -> bool {
-        self.forms.iter().any(|form| octets.windows(form.len()).any(|window| window == form))
+        self.forms.iter().any(|form| memmem::find(octets, form).is_some())
     }
 }
 
@@ -76,7 +77,7 @@ fn look_in_files(cluster: &Cluster, secrets: &[Secret], node: &[u8; 16]) {
         };
         octets += content.len();
         for (witness, count) in witnesses.iter().zip(&mut counts) {
-            *count += usize::from(content.windows(witness.len()).any(|window| window == *witness));
+            *count += usize::from(memmem::find(&content, witness).is_some());
         }
         for secret in secrets {
             assert!(!secret.is_in(&content), "{} stands in {}", secret.what, file.display());

@@ -124,7 +124,11 @@ pub(super) fn exported(output: &str) -> Option<Vec<u8>> {
 /// Runs s_client for a handshake only and returns its output.
 pub(super) fn probe(address: &str, more: &[&str]) -> String {
     let mut command = Command::new("openssl");
-    command.args(["s_client", "-connect", address]).args(more).stdin(Stdio::null());
+    // Loading the system's CAs takes longer than the handshake.
+    command
+        .args(["s_client", "-no-CAfile", "-no-CApath", "-no-CAstore", "-connect", address])
+        .args(more)
+        .stdin(Stdio::null());
     let output = command.output().expect("openssl can be run");
     format!("{}{}", String::from_utf8_lossy(&output.stderr), String::from_utf8_lossy(&output.stdout))
 }

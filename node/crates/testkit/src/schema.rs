@@ -1,7 +1,12 @@
 //! Validation of XML representations against the schemas of TS 102 921, which are in `../shared`.
 
 use crate::skip;
-use std::{fs, process::Command};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+    thread,
+};
 
 /// The edition V2.1.1.
 pub const V2: &str = "v211";
@@ -22,7 +27,17 @@ pub fn violations<'a>(edition: &str, documents: impl IntoIterator<Item = (String
     };
     let files: Vec<_> = documents.into_iter().map(write).collect();
     assert!(!files.is_empty(), "there is no document to validate");
-    let output = Command::new(validator).args(["--edition", edition]).args(&files).output();
+    // The validator starts several processes for each file, one after another.
+    let cores = thread::available_parallelism().map_or(1, usize::from);
+    thread::scope(|scope| {
+        let parts = files.chunks(files.len().div_ceil(cores));
+        let running: Vec<_> = parts.map(|part| scope.spawn(|| validate(&validator, edition, part))).collect();
+        running.into_iter().flat_map(|part| part.join().expect("the validator works")).collect()
+    })
+}
+
+fn validate(validator: &Path, edition: &str, files: &[PathBuf]) -> Vec<String> {
+    let output = Command::new(validator).args(["--edition", edition]).args(files).output();
     let output = output.expect("the validator is executable");
     assert!(matches!(output.status.code(), Some(0 | 1)), "{}", String::from_utf8_lossy(&output.stderr));
 
