@@ -94,6 +94,13 @@ pub struct Config {
     pub log: String,
 }
 
+impl Config {
+    /// One node and one edge, for tests of a protocol that do not depend on replication.
+    pub fn single() -> Config {
+        Config { nodes: 1, edges: 1, ..Config::default() }
+    }
+}
+
 impl Default for Config {
     fn default() -> Config {
         Config {

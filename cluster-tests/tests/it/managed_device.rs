@@ -125,7 +125,16 @@ impl Drop for Edge {
 /// Starts a cluster and an edge for one device, and registers the device's scl. Also returns an application that acts in
 /// the name of the scl.
 async fn start_for_device(user: &str) -> (Cluster, Edge, Device) {
-    let cluster = cluster(cluster::Config::default()).await;
+    start_with(cluster::Config::single(), user).await
+}
+
+/// Like [`start_for_device`] with three nodes, for tests in which a leader changes.
+async fn start_replicated(user: &str) -> (Cluster, Edge, Device) {
+    start_with(cluster::Config::default(), user).await
+}
+
+async fn start_with(config: cluster::Config, user: &str) -> (Cluster, Edge, Device) {
+    let cluster = cluster(config).await;
     let edge = Edge::start(&cluster, &[user]).await;
     let application = registered(&cluster, user).await;
     (cluster, edge, application)

@@ -7,12 +7,12 @@ use cluster_tests::cwmp_box::{self, CwmpBox, Effect, SessionError};
 use serde_json::Value;
 
 use super::{Edge, PATIENCE, ended, execute, fault_code};
-use crate::support::{alone, cluster, expect};
+use crate::support::{beside, cluster, expect};
 
 #[test]
 fn a_device_gets_its_password_from_the_cluster() {
-    alone(Duration::from_secs(120), || async {
-        let cluster = cluster(Config { keys: true, ..Config::default() }).await;
+    beside(Duration::from_secs(120), || async {
+        let cluster = cluster(Config { keys: true, ..Config::single() }).await;
         let edge = Edge::start(&cluster, &["other"]).await;
         let device = |password: &str| {
             CwmpBox::new(cwmp_box::Config { password: password.to_owned(), ..edge.device("a") })

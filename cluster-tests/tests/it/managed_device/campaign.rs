@@ -23,7 +23,7 @@ const CAMPAIGNS: &str = "/m2m/scls/mgmtObjs";
 fn a_campaign_stops_itself_when_too_many_devices_fail() {
     let count = usize::try_from(value_of("BANYAN_BOXES", 100)).expect("a small number");
     alone(Duration::from_secs(120 + count as u64 / 2), || async {
-        let cluster = cluster(Config::default()).await;
+        let cluster = cluster(Config::single()).await;
         let users: Vec<String> = (0..count).map(|number| format!("box-{number}")).collect();
         let names: Vec<&str> = users.iter().map(String::as_str).collect();
         let edge = Edge::start(&cluster, &names).await;
@@ -81,7 +81,7 @@ fn a_campaign_stops_itself_when_too_many_devices_fail() {
 #[test]
 fn a_campaign_takes_back_what_its_device_has_not_fetched() {
     waiting(Duration::from_secs(120), || async {
-        let cluster = cluster(Config::default()).await;
+        let cluster = cluster(Config::single()).await;
         let edge = Edge::start(&cluster, &["a"]).await;
         for scl in ["a", "never-started"] {
             registered(&cluster, scl).await;

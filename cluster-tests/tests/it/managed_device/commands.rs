@@ -8,13 +8,13 @@ use cluster_tests::file_server::FileServer;
 use cluster_tests::subscriber::Subscriber;
 
 use super::{PATIENCE, ended, execute, fault_code, outcome, sessions, start_for_device};
-use crate::support::{alone, application, expect, waiting};
+use crate::support::{application, beside, expect, waiting};
 
 const MGMT_OBJS: &str = "/m2m/scls/a/mgmtObjs";
 
 #[test]
 fn an_application_reads_restarts_updates_and_configures_a_device() {
-    alone(Duration::from_secs(120), || async {
+    beside(Duration::from_secs(120), || async {
         let (cluster, edge, mut application) = start_for_device("a").await;
         let device = CwmpBox::new(edge.device("a"));
         // From here on the device is awake and answers connection requests.
@@ -127,7 +127,7 @@ fn a_device_that_cannot_be_woken_gets_a_change_when_it_comes() {
 
 #[test]
 fn what_a_device_refuses_is_the_result_of_its_command() {
-    alone(Duration::from_secs(120), || async {
+    beside(Duration::from_secs(120), || async {
         let (_cluster, edge, mut application) = start_for_device("a").await;
         let device = CwmpBox::new(edge.device("a"));
         sessions(&device, "1 BOOT").await.expect("a session");

@@ -19,7 +19,7 @@ const INFORM: &str = "<Envelope><Body><Inform><DeviceId><SerialNumber>a</SerialN
 #[test]
 fn a_removed_device_is_rejected_with_a_password_from_the_settings() {
     waiting(Duration::from_secs(180), || async {
-        let cluster = cluster(Config { keys: true, ..Config::default() }).await;
+        let cluster = cluster(Config { keys: true, ..Config::single() }).await;
         let edge = Edge::start(&cluster, &["a", "b"]).await;
         for id in ["a", "b"] {
             registered(&cluster, id).await;
@@ -47,7 +47,7 @@ fn a_removed_device_is_rejected_with_a_password_from_the_settings() {
 #[test]
 fn a_removed_device_cannot_use_its_password_from_the_settings_for_data() {
     waiting(Duration::from_secs(180), || async {
-        let cluster = cluster(Config { keys: true, ..Config::default() }).await;
+        let cluster = cluster(Config { keys: true, ..Config::single() }).await;
         let mut edge = Edge::start(&cluster, &["a", "b"]).await;
         for id in ["a", "b"] {
             registered(&cluster, id).await;
@@ -70,7 +70,7 @@ fn a_removed_device_cannot_use_its_password_from_the_settings_for_data() {
 #[test]
 fn a_session_ends_when_its_entry_is_deleted_from_the_credentials_file() {
     waiting(Duration::from_secs(180), || async {
-        let cluster = cluster(Config::default()).await;
+        let cluster = cluster(Config::single()).await;
         let edge = Edge::start(&cluster, &["a", "b"]).await;
         for id in ["a", "b"] {
             registered(&cluster, id).await;
@@ -89,7 +89,7 @@ fn a_session_ends_when_its_entry_is_deleted_from_the_credentials_file() {
 #[test]
 fn the_old_password_ends_at_every_edge_when_the_new_one_is_first_used() {
     waiting(Duration::from_secs(180), || async {
-        let cluster = cluster(Config { keys: true, ..Config::default() }).await;
+        let cluster = cluster(Config { keys: true, ..Config::single() }).await;
         let edges = [Edge::start(&cluster, &["other"]).await, Edge::start(&cluster, &["other"]).await];
         let first = add(&cluster, "a").await;
         assert_eq!(inform(&edges[0], "a", &first).await.status, 200);
@@ -119,7 +119,7 @@ fn the_old_password_ends_at_every_edge_when_the_new_one_is_first_used() {
 #[test]
 fn deleting_a_device_revokes_its_password() {
     waiting(Duration::from_secs(180), || async {
-        let cluster = cluster(Config { keys: true, ..Config::default() }).await;
+        let cluster = cluster(Config { keys: true, ..Config::single() }).await;
         let edge = Edge::start(&cluster, &["other"]).await;
         // These names differ only in case.
         let [deleted, kept] = [add(&cluster, "box").await, add(&cluster, "Box").await];
@@ -142,7 +142,7 @@ fn deleting_a_device_revokes_its_password() {
 #[test]
 fn logins_count_against_the_rate_limits() {
     waiting(Duration::from_secs(180), || async {
-        let cluster = cluster(Config::default()).await;
+        let cluster = cluster(Config::single()).await;
         registered(&cluster, "a").await;
         for (limit, password) in [("source", "guessed"), ("identity", FACTORY_PASSWORD)] {
             let mut edge = Edge::start(&cluster, &["a"]).await;

@@ -10,7 +10,7 @@ use cluster_tests::file_server::FileServer;
 use futures_util::future::join_all;
 
 use super::{Edge, all_registered, ended, execute, fault_code, outcome, sessions, start_for_device};
-use crate::support::{alone, cluster, expect, waiting};
+use crate::support::{beside, cluster, expect, waiting};
 
 /// Sessions that a device may need until one succeeds.
 const TRIES: usize = 8;
@@ -44,8 +44,8 @@ fn devices() -> Vec<(&'static str, Habits, &'static str)> {
 
 #[test]
 fn devices_with_every_habit_get_their_firmware_once() {
-    alone(Duration::from_secs(240), || async {
-        let cluster = cluster(Config::default()).await;
+    beside(Duration::from_secs(240), || async {
+        let cluster = cluster(Config::single()).await;
         let devices = devices();
         let users: Vec<&str> = devices.iter().map(|(name, ..)| *name).collect();
         let edge = Edge::start(&cluster, &users).await;

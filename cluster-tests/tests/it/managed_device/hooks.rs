@@ -41,7 +41,7 @@ fn hooks_wake_a_device_and_know_where_it_is() {
             }
         })
         .await;
-        let cluster = cluster(Config { positions_ms: Some(500), ..Config::default() }).await;
+        let cluster = cluster(Config { positions_ms: Some(500), ..Config::single() }).await;
         let mut edge = Edge::start(&cluster, &["a"]).await;
         let address = format!("http://{}/", hook.authority);
         edge.restart_with(&format!(

@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
 
-use super::{ended, execute, fault_code, sessions, start_for_device};
+use super::{ended, execute, fault_code, sessions, start_for_device, start_replicated};
 use crate::support::alone;
 
 const DOWNLOAD: &str = "/m2m/scls/a/mgmtObjs/download";
@@ -17,7 +17,7 @@ const DOWNLOAD: &str = "/m2m/scls/a/mgmtObjs/download";
 #[test]
 fn the_leader_dies_between_the_order_and_the_report() {
     alone(Duration::from_secs(120), || async {
-        let (mut cluster, edge, mut application) = start_for_device("a").await;
+        let (mut cluster, edge, mut application) = start_replicated("a").await;
         let device = CwmpBox::new(edge.device("a"));
         sessions(&device, "1 BOOT").await.expect("a session");
         let files = FileServer::start().await;

@@ -8,7 +8,7 @@ use cluster_tests::cwmp_box::{self, CwmpBox, Effect, Kind, Parameter};
 use cluster_tests::device::Device;
 use cluster_tests::file_server::FileServer;
 
-use super::{PATIENCE, ended, execute, fault_code, sessions, start_for_device};
+use super::{PATIENCE, ended, execute, fault_code, sessions, start_for_device, start_replicated};
 use crate::support::{alone, expect, waiting};
 
 const MGMT_OBJS: &str = "/m2m/scls/a/mgmtObjs";
@@ -17,7 +17,7 @@ const SERVER: &str = "Device.ManagementServer.";
 #[test]
 fn an_application_adds_and_deletes_an_object_of_a_device() {
     alone(Duration::from_secs(120), || async {
-        let (_cluster, edge, mut application) = start_for_device("a").await;
+        let (_cluster, edge, mut application) = start_replicated("a").await;
         let device = CwmpBox::new(edge.device("a"));
         tokio::select! {
             () = device.run() => {}
@@ -58,7 +58,7 @@ fn an_application_adds_and_deletes_an_object_of_a_device() {
 #[test]
 fn an_object_keeps_its_parameters_and_shows_their_new_values() {
     alone(Duration::from_secs(120), || async {
-        let (_cluster, edge, mut application) = start_for_device("a").await;
+        let (_cluster, edge, mut application) = start_replicated("a").await;
         let device = CwmpBox::new(edge.device("a"));
         tokio::select! {
             () = device.run() => {}
@@ -129,7 +129,7 @@ fn an_object_that_is_gone_or_has_an_alias_says_so() {
 #[test]
 fn the_actions_of_etsis_types_reach_a_device() {
     alone(Duration::from_secs(120), || async {
-        let (_cluster, edge, mut application) = start_for_device("a").await;
+        let (_cluster, edge, mut application) = start_replicated("a").await;
         let enabled = ("Device.WiFi.Radio.{i}.Enable".to_owned(), Parameter::writable(Kind::Boolean, "1"));
         let first = ("Device.WiFi.Radio.1.Enable".to_owned(), Parameter::writable(Kind::Boolean, "1"));
         let device = CwmpBox::new(cwmp_box::Config { parameters: vec![enabled, first], ..edge.device("a") });

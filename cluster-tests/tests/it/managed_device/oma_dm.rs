@@ -9,14 +9,14 @@ use cluster_tests::http::Error;
 use roxmltree::{Document, Node};
 
 use super::{Edge, PATIENCE, ended, execute, fault_code, start_for_device};
-use crate::support::{alone, expect, waiting};
+use crate::support::{beside, expect, waiting};
 
 /// A node that is no leaf; in it is `SSID`.
 const OBJECT: &str = "./Vendor/ACME";
 
 #[test]
 fn a_device_with_oma_dm_is_restarted_and_updated() {
-    alone(Duration::from_secs(120), || async {
+    beside(Duration::from_secs(120), || async {
         let (_cluster, edge, mut application) = start_for_device("a").await;
         let mgmt_objs = "/m2m/scls/a/mgmtObjs";
         assert_eq!(session(&edge, "guessed", &[]).await, ["SyncHdr 401"]);

@@ -57,7 +57,7 @@ impl Proxy {
 #[test]
 fn a_device_behind_a_proxy_gets_only_its_own_commands() {
     waiting(Duration::from_secs(180), || async {
-        let cluster = cluster(Config::default()).await;
+        let cluster = cluster(Config::single()).await;
         let edge = Edge::start(&cluster, &["a", "b"]).await;
         let Some(proxy) = Proxy::start(&edge.devices).await else { return };
         registered(&cluster, "a").await;

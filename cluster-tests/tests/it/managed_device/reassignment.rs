@@ -17,7 +17,7 @@ const FLAGS: [&str; 5] = ["READ", "WRITE", "CREATE", "DELETE", "DISCOVER"];
 #[test]
 fn the_previous_customer_loses_a_reassigned_device() {
     waiting(Duration::from_secs(180), || async {
-        let cluster = cluster(Config { keys: true, ..Config::default() }).await;
+        let cluster = cluster(Config { keys: true, ..Config::single() }).await;
         let edge = Edge::start(&cluster, &["other"]).await;
         let mut operator = cluster.device("/m2m");
         for name in ["acme", "globex", "support"] {
@@ -81,7 +81,7 @@ fn the_previous_customer_loses_a_reassigned_device() {
 #[test]
 fn the_resources_of_an_unmanaged_gateway_keep_the_default_right() {
     waiting(Duration::from_secs(120), || async {
-        let cluster = cluster(Config::default()).await;
+        let cluster = cluster(Config::single()).await;
         super::registered(&cluster, "a").await;
         let mut operator = cluster.device("/m2m");
         let permission = [body::permission("all", &FLAGS, &["/m2m/applications/acme"])];

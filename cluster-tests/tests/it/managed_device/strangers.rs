@@ -12,12 +12,12 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use super::{Edge, PATIENCE, execute, outcome, registered, sessions, start_for_device};
-use crate::support::{alone, cluster, expect, waiting};
+use crate::support::{beside, cluster, expect, waiting};
 
 #[test]
 fn another_operators_gateway_cannot_manage_a_device() {
-    alone(Duration::from_secs(120), || async {
-        let cluster = cluster(Config::default()).await;
+    beside(Duration::from_secs(120), || async {
+        let cluster = cluster(Config::single()).await;
         let edge = Edge::start(&cluster, &["a", "b"]).await;
         let mut owner = registered(&cluster, "a").await;
         let mut other = registered(&cluster, "b").await;
@@ -49,7 +49,7 @@ fn another_operators_gateway_cannot_manage_a_device() {
 #[test]
 fn a_device_proves_its_scl_by_its_certificate() {
     waiting(Duration::from_secs(120), || async {
-        let cluster = cluster(Config::default()).await;
+        let cluster = cluster(Config::single()).await;
         let mut edge = Edge::start(&cluster, &["b"]).await;
         let mut application = registered(&cluster, "a").await;
         let factory = Factory::new();
@@ -107,7 +107,7 @@ async fn post(address: &str, factory: &Factory, name: &str, headers: &str, body:
 #[test]
 fn a_device_is_let_in_while_the_edge_runs() {
     waiting(Duration::from_secs(120), || async {
-        let cluster = cluster(Config::default()).await;
+        let cluster = cluster(Config::single()).await;
         let edge = Edge::start(&cluster, &["a"]).await;
         registered(&cluster, "b").await;
         let device = CwmpBox::new(edge.device("b"));
@@ -126,7 +126,7 @@ fn a_device_is_let_in_while_the_edge_runs() {
 #[test]
 fn a_device_that_cannot_log_in_leaves_a_trace() {
     waiting(Duration::from_secs(120), || async {
-        let cluster = cluster(Config::default()).await;
+        let cluster = cluster(Config::single()).await;
         let edge = Edge::start(&cluster, &["a", "b"]).await;
         registered(&cluster, "b").await;
         let device = |user, habits| CwmpBox::new(cwmp_box::Config { habits, ..edge.device(user) });

@@ -7,7 +7,7 @@ use cluster_tests::cwmp_box::{self, CwmpBox, Effect, Habits};
 use futures_util::future::join_all;
 
 use super::{Edge, all_registered, ended, execute, fault_code};
-use crate::support::{alone, cluster};
+use crate::support::{beside, cluster};
 
 fn devices() -> Vec<(&'static str, Habits)> {
     let on = Habits::default();
@@ -26,8 +26,8 @@ fn devices() -> Vec<(&'static str, Habits)> {
 
 #[test]
 fn devices_with_every_habit_are_woken_for_a_command() {
-    alone(Duration::from_secs(180), || async {
-        let cluster = cluster(Config::default()).await;
+    beside(Duration::from_secs(180), || async {
+        let cluster = cluster(Config::single()).await;
         let devices = devices();
         let users: Vec<&str> = devices.iter().map(|(name, _)| *name).collect();
         let mut edge = Edge::start(&cluster, &users).await;

@@ -28,7 +28,7 @@ struct Fleet {
 
 impl Fleet {
     async fn start(count: usize, configure: impl Fn(usize, cwmp_box::Config) -> cwmp_box::Config) -> Fleet {
-        let cluster = cluster(Config::default()).await;
+        let cluster = cluster(Config::single()).await;
         let users: Vec<String> = (0..count).map(|number| format!("box-{number}")).collect();
         let users: Vec<&str> = users.iter().map(String::as_str).collect();
         let edge = Edge::start(&cluster, &users).await;
@@ -129,7 +129,7 @@ fn a_first_stage_that_reaches_no_device_is_repeated_with_other_devices() {
 }
 
 #[test]
-fn the_target_version_decides_which_devices_succeed_and_which_are_left_alone() {
+fn the_target_version_decides_which_devices_succeed_and_which_are_left_beside() {
     waiting(LIMIT, || async {
         let firmware = |number| if number == 0 { "2.0" } else { "1.0" }.to_owned();
         let mut fleet =
