@@ -1,6 +1,7 @@
 //! Seeds: all random choices of a test depend on one number, and a failure prints it with the command that repeats the
 //! test.
 
+use banyan_testkit::form;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
@@ -21,8 +22,9 @@ impl Seed {
             Ok(text) => text.parse().expect("BANYAN_SEED is a number"),
             Err(_) => rand::random(),
         };
+        let long = if form::is_long() { format!("{}=1 ", form::LONG) } else { String::new() };
         let command = format!(
-            "BANYAN_SEED={value} cargo test -p cluster-tests --test it -- --exact {test} --nocapture"
+            "{long}BANYAN_SEED={value} cargo test -p cluster-tests --test it -- --exact {test} --nocapture"
         );
         Seed { command, value }
     }

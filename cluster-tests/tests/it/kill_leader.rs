@@ -1,7 +1,7 @@
 //! 32 writers use both edges while the leader of their shard is killed with SIGKILL repeatedly: no acknowledged
 //! instance is lost, duplicated or out of order, and no unknown instance appears.
 //!
-//! `BANYAN_KILLS` sets the number of kills (10), `BANYAN_KILL_WRITERS` the number of writers (32).
+//! `BANYAN_KILLS` sets the number of kills (3, or 10 in the long form), `BANYAN_KILL_WRITERS` the number of writers (32).
 
 use std::time::{Duration, Instant};
 
@@ -19,9 +19,9 @@ const PROMISED_GAP: Duration = Duration::from_secs(2);
 const SATURATED_GAP: Duration = Duration::from_secs(6);
 
 #[test]
-fn ten_kills_of_the_leader_lose_nothing() {
-    let seed = Seed::of("kill_leader::ten_kills_of_the_leader_lose_nothing");
-    let kills = value_of("BANYAN_KILLS", 10);
+fn kills_of_the_leader_lose_nothing() {
+    let seed = Seed::of("kill_leader::kills_of_the_leader_lose_nothing");
+    let kills = value_of("BANYAN_KILLS", banyan_testkit::form::size(3, 10));
     kill_leaders(seed, kills, value_of("BANYAN_KILL_WRITERS", 32), SATURATED_GAP);
 }
 

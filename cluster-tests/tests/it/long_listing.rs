@@ -16,7 +16,8 @@ const OWNER: &str = "/m2m/applications/owner";
 #[test]
 fn a_long_collection_is_listed_to_its_end() {
     alone(Duration::from_secs(420), || async {
-        let cluster = cluster(Config { shards: 8, ..Config::default() }).await;
+        let cluster =
+            cluster(Config { shards: 8, nodes: banyan_testkit::form::size(1, 3), ..Config::default() }).await;
         let mut owner = cluster.device(OWNER);
         expect("register", 201, owner.create("/m2m/applications", &body::application("owner", None)).await);
         let containers = format!("{OWNER}/containers");

@@ -42,7 +42,7 @@ fn one_seed_is_one_run() {
 #[test]
 fn no_seed_breaks_a_promise() {
     let first = value_of("BANYAN_SIMULATION_SEED", 0);
-    let count = value_of("BANYAN_SIMULATION_SEEDS", 120);
+    let count = value_of("BANYAN_SIMULATION_SEEDS", banyan_testkit::form::size(20, 120));
     let start = Instant::now();
     let reports: Vec<Report> = std::thread::scope(|scope| {
         let share = |thread: u64| {

@@ -1,12 +1,14 @@
 //! Support for the tests of all crates. A failure in any helper panics, which fails the test.
 //!
-//! [`skip`] reports a check that this machine cannot run, [`schema`] validates XML against the official schemas, and [`mqtt`]
-//! encodes packets. With their features, `wait` polls for a condition and `certificates` issues certificates.
+//! [`skip`] reports a check that this machine cannot run, [`form`] selects the size of a test, [`schema`] validates XML against the
+//! official schemas, and [`mqtt`] encodes packets. With their features, `wait` polls for a condition and `certificates` issues
+//! certificates.
 //!
 //! This crate is internal. It uses no other crate of the project, and no program links it.
 
 #[cfg(feature = "certificates")]
 pub mod certificates;
+pub mod form;
 pub mod mqtt;
 pub mod schema;
 pub mod skip;

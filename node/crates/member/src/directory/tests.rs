@@ -860,7 +860,8 @@ async fn founders_that_lost_their_disks_found_nothing_beside_members_that_are_th
 async fn whoever_loses_its_disk_while_a_cluster_is_founded_there_is_never_a_second_one() {
     let addresses = ["a:1", "b:1", "c:1"];
     let mut founded = 0;
-    for round in 0..8 {
+    let rounds = banyan_testkit::form::size(4, 8);
+    for round in 0..rounds {
         let mut cluster = Cluster::default();
         cluster.net.all.lock().extend(addresses.map(str::to_owned));
         for (id, address) in (1..).zip(addresses) {
@@ -891,7 +892,7 @@ async fn whoever_loses_its_disk_while_a_cluster_is_founded_there_is_never_a_seco
         founded += cluster.alive().len();
         cluster.stop_all().await;
     }
-    eprintln!("{founded} of 8 clusters were founded all the same");
+    eprintln!("{founded} of {rounds} clusters were founded all the same");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

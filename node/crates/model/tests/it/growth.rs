@@ -84,7 +84,9 @@ fn a_plan_looks_at_each_shard_once_however_many_it_moves() {
 
 #[test]
 fn a_cluster_grows_in_few_rounds() {
-    for (nodes, shards, rounds_max) in [(24, 1_000, 39), (300, 10_000, 415)] {
+    for (nodes, shards, rounds_max) in
+        [(24, 1_000, 39), (300, 10_000, 415)].into_iter().take(banyan_testkit::form::size(1, 2))
+    {
         let mut cluster = Cluster::grown(3, nodes, shards);
         let mut rounds = 0;
         let mut moves = 0;

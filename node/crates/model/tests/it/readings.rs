@@ -212,7 +212,7 @@ fn container() -> Shard {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 2_000, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: banyan_testkit::form::size(256, 2_000), ..ProptestConfig::default() })]
 
     #[test]
     fn pages_are_what_sorting_everything_gives(steps in steps(), queries in queries()) {
@@ -233,7 +233,7 @@ proptest! {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 200, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: banyan_testkit::form::size(24, 200), ..ProptestConfig::default() })]
 
     #[test]
     fn overlapping_instances_are_what_comparing_all_gives(steps in steps()) {

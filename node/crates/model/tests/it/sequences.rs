@@ -251,7 +251,7 @@ fn compare(shard: &Shard, naive: &Naive) -> Result<(), TestCaseError> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 192, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: banyan_testkit::form::size(48, 192), ..ProptestConfig::default() })]
 
     #[test]
     fn the_tree_is_what_a_naive_tree_is(steps in steps(120)) {

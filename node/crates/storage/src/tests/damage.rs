@@ -128,7 +128,10 @@ fn copy(from: &Path, to: &Path) {
 
 #[test]
 fn changed_bytes_are_never_served_silently() {
-    let count: u64 = std::env::var("BANYAN_FLIPS").ok().and_then(|n| n.parse().ok()).unwrap_or(60);
+    let count: u64 = std::env::var("BANYAN_FLIPS")
+        .ok()
+        .and_then(|n| n.parse().ok())
+        .unwrap_or(banyan_testkit::form::size(15, 60));
     for closes in [true, false] {
         let dir = tempfile::tempdir().unwrap();
         let origin = dir.path().join("origin");

@@ -37,7 +37,7 @@ fn check(state: &SledState, expected: &Rows, round: usize) {
 #[test]
 fn batches_of_any_shape_leave_the_rows_that_they_wrote() {
     let mut rng = StdRng::seed_from_u64(57);
-    for _ in 0..6 {
+    for _ in 0..banyan_testkit::form::size(1, 6) {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("state");
         let mut state = SledState::open(&path, &crate::Config::default()).unwrap();
