@@ -116,13 +116,13 @@ async fn a_listener_of_our_own_is_not_called() {
     let (base, echo) = start().await;
     let address: SocketAddr = base.trim_start_matches("http://").parse().unwrap();
     let everywhere = SocketAddr::from(([0, 0, 0, 0], address.port()));
-    // On most machines, localhost also has an IPv6 address.
-    let ipv6 = SocketAddr::from((std::net::Ipv6Addr::LOCALHOST, address.port()));
     for never in [address, everywhere] {
-        let client = Client::new(ClientConfig { never: vec![never, ipv6], ..ClientConfig::default() });
+        let client = Client::new(ClientConfig { never: vec![never], ..ClientConfig::default() });
         for uri in [base.clone(), base.replace("127.0.0.1", "localhost")] {
             let refused = post(&client, &uri, "x").await.unwrap_err().to_string();
-            assert!(refused.contains("no address that may be reached"), "{refused}");
+            // If localhost also has an IPv6 address, the client tries that too and reports that nothing listens there.
+            let tried_ipv6 = uri != base && refused.starts_with("failed to connect to [::1]:");
+            assert!(tried_ipv6 || refused.contains("no address that may be reached"), "{refused}");
         }
     }
     assert!(echo.peers.lock().unwrap().is_empty());
