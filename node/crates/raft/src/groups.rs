@@ -426,7 +426,9 @@ impl Groups {
                 if slept || shared.end_silence() {
                     lease_left = lease_left.max(hibernation.lease_left(lease));
                     rested_groups.push((group.clone(), leadership.term));
-                } else {
+                }
+                // A group that has just woken is in both lists, because an append since then may have renewed the lease.
+                if !slept {
                     awake_groups.push((group.clone(), leadership.term));
                 }
             }
