@@ -129,7 +129,7 @@ fn a_first_stage_that_reaches_no_device_is_repeated_with_other_devices() {
 }
 
 #[test]
-fn the_target_version_decides_which_devices_succeed_and_which_are_left_beside() {
+fn the_target_version_decides_which_devices_succeed_and_which_are_left_alone() {
     waiting(LIMIT, || async {
         let firmware = |number| if number == 0 { "2.0" } else { "1.0" }.to_owned();
         let mut fleet =
