@@ -407,7 +407,8 @@ impl Groups {
     ///
     /// The groups that it led need a new leader. Their replicas refuse votes until its lease is over, and would then
     /// wait for a random time-out. Instead one of them, chosen by turns, campaigns as soon as the lease is over. Groups
-    /// that sleep or have just woken only wait for the rest of the lease from before their sleep, which is mostly over.
+    /// that sleep or have just woken first wait only for the rest of the lease from before their sleep, which is mostly
+    /// over. Those that have just woken campaign again after a full lease.
     fn handle_lost_peer(self: &Arc<Self>, peer: NodeId, heard: Option<Instant>) {
         let lease = self.config.election_timeout_max;
         let mut rested_groups = Vec::new();
