@@ -38,8 +38,8 @@ pub use readings::{READINGS_INSTANCES_MAX, READINGS_OCTETS_MAX};
 pub use references::resolve_references;
 pub use root_members::{list_members, list_members_of_type};
 
-/// Answers an authorised RETRIEVE from this shard's state. For root collections the answer only contains this shard's
-/// members; `members` joins the parts. A discovery is only validated here, because its results are in all shards
+/// Handles an authorized RETRIEVE from this shard's state. For root collections, the response contains only this
+/// shard's members; `members` merges the parts. A discovery is only validated here, because its results span all shards
 /// (`discover`).
 pub fn retrieve<V: TreeView>(
     view: &V,
@@ -79,17 +79,17 @@ pub fn retrieve<V: TreeView>(
         }
         // Polls that can wait are handled by the node before they get here; this function never waits.
         Target::Contact { .. } | Target::Poll { .. } | Target::Answer { .. } => {
-            Err(Refusal::new(StatusCode::RequestTimeout, "nothing waits in the channel"))
+            Err(Refusal::new(StatusCode::RequestTimeout, "the channel has no pending messages"))
         }
         Target::Resource { path, .. } => resource(&tree, path, selected, &request.listing)?,
         Target::Attribute { path, attribute, rest, .. } => {
             resource(&tree, path, Some((attribute, rest)), &request.listing)?
         }
-        // Requests to be sent on were answered above, and aPoCPaths are resolved before anything is read.
+        // Retargeted requests were handled above, and aPoCPaths are resolved before anything is read.
         Target::Apoc { .. } | Target::Retarget { .. } => Err(Refusal::not_found()),
-        // membersContent is fanned out before it gets here; no replica answers it alone.
+        // membersContent is fanned out before it gets here; no single replica can serve it.
         Target::MembersContent { .. } => {
-            Err(Refusal::new(StatusCode::InternalServerError, "membersContent: was not fanned out"))
+            Err(Refusal::new(StatusCode::InternalServerError, "membersContent: the request was not fanned out"))
         }
         Target::Readings { container } => match request.readings_query() {
             Some(query) => readings::retrieve(&tree, container, query)?,
@@ -103,7 +103,7 @@ pub fn retrieve<V: TreeView>(
     Ok(result.and_then(|result| result.answer(request, filter)).unwrap_or_else(ResponsePrimitive::from))
 }
 
-/// Answers a RETRIEVE of oneM2M.
+/// Handles a oneM2M RETRIEVE.
 fn viewed<V: TreeView>(
     tree: &Tree<'_, V>,
     purpose: Purpose,
@@ -122,7 +122,7 @@ fn viewed<V: TreeView>(
     Ok(shown(view))
 }
 
-/// Returns the answer that has a representation, or says that there is none.
+/// Returns a response with the representation, or NOT_FOUND if there is none.
 pub fn shown(representation: Option<Representation>) -> ResponsePrimitive {
     match representation.map(Body::Representation) {
         Some(body) => ResponsePrimitive { body, ..ResponsePrimitive::status(StatusCode::Ok) },
@@ -130,7 +130,7 @@ pub fn shown(representation: Option<Representation>) -> ResponsePrimitive {
     }
 }
 
-/// Builds the answer to a discovery.
+/// Builds a discovery response.
 pub fn discovered(uris: Vec<String>, truncated: bool) -> ResponsePrimitive {
     let mut discovery = Representation::new(ResourceType::Discovery);
     discovery.set("matchSize", Value::Long(i64::try_from(uris.len()).unwrap_or(i64::MAX)));
@@ -208,7 +208,7 @@ fn resource<V: TreeView>(
     if let Listing::From(place) = listing
         && !lists.iter().any(|(name, _)| *name == place.list)
     {
-        return Ok(Err(Refusal::attribute(&place.list, "is no list of what is asked for")));
+        return Ok(Err(Refusal::attribute(&place.list, "is not a list of the requested resource or attribute")));
     }
     let (after, most) = match listing {
         Listing::Whole => (None, members::WHOLE),
@@ -218,7 +218,7 @@ fn resource<V: TreeView>(
     // Members are read only if a list is requested.
     let page = if lists.is_empty() { Members::default() } else { tree.members(path, after, most)? };
     if page.more && *listing == Listing::Whole {
-        return Ok(Err(members::too_long(format_args!("{} octets", most.bytes))));
+        return Ok(Err(members::too_long(format_args!("{} bytes", most.bytes))));
     }
     let (members, next) = members::cut(&lists, listing, page);
     let body = match (listing, accessor) {
@@ -243,7 +243,7 @@ fn content_instances<V: TreeView>(
     let Some(container) = path.parent() else { return Ok(Err(Refusal::not_found())) };
     let Some(state) = tree.instances(&container)? else { return Ok(Err(Refusal::not_found())) };
     let whole = match accessor {
-        // Answering from the counters costs the same in a container of ten instances and in one of ten million.
+        // Reading the counters takes constant time, whatever the size of the container.
         Some((attribute, _))
             if attribute != "contentInstanceCollection" && *filter == FilterCriteria::default() =>
         {
@@ -310,7 +310,8 @@ fn instance<V: TreeView>(
 fn raw(instance: &Instance, form: &[String]) -> Result<Body, Refusal> {
     let Content { content_type, bytes, form: stored } = &instance.content;
     let content_type = match (content_type.as_deref(), stored) {
-        // Characters came, so the encoding is this SCL's own. Clients that are not told it guess another one.
+        // The content arrived as text, so this SCL chose the encoding. Without a charset, clients guess a different
+        // one.
         (None, ContentForm::Text) => Cow::Borrowed("text/plain; charset=utf-8"),
         (Some(named), ContentForm::Text) if is_text(named) && !named.contains("charset") => {
             Cow::Owned(format!("{named}; charset=utf-8"))
@@ -324,7 +325,7 @@ fn raw(instance: &Instance, form: &[String]) -> Result<Body, Refusal> {
         [form] if form == "textContent" => {
             let text = *stored == ContentForm::Text || is_text(&content_type);
             if !text || std::str::from_utf8(bytes).is_err() {
-                return Err(Refusal::new(StatusCode::NotAcceptable, "content: is not text"));
+                return Err(Refusal::new(StatusCode::NotAcceptable, "content: is not UTF-8 text; request binaryContent instead"));
             }
         }
         _ => return Err(Refusal::not_found()),

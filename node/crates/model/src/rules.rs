@@ -1,5 +1,5 @@
-//! The rules of the standard, a module for each subject. They are asked by the checks of a request, by `apply` and by
-//! `query`, and decide about no request themselves.
+//! The rules of the standard, one module per subject. Request validation, `apply` and `query` call them; they do not
+//! decide the outcome of a request themselves.
 
 pub mod aggregation;
 pub mod announce;

@@ -1,6 +1,6 @@
-//! Instances in the order of their arrival, for observers (docs/decisions/0071).
+//! Instances in arrival order, for watches (docs/decisions/0071).
 //!
-//! All times here are those of the arrival in this container. For a forwarded instance that is later than its creationTime.
+//! All times here are arrival times in this container. A forwarded instance arrives later than its creationTime.
 
 use super::readings::measured;
 use crate::{
@@ -13,43 +13,43 @@ use crate::{
 };
 use std::ops::ControlFlow;
 
-/// Maximum number of containers that are looked at in one call: no entry is applied meanwhile.
+/// Maximum number of containers examined in one call, because no log entry is applied during the call.
 const CONTAINERS_MAX: usize = 500;
 /// Maximum number of instances in a page.
 const INSTANCES_MAX: usize = 100;
-/// Number of octets of content that ends a page.
+/// Content size in bytes at which a page is full.
 const OCTETS_MAX: u64 = 256 << 10;
 
-/// Instances of a container in the order of their arrival.
+/// A page of a container's instances, in arrival order.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ArrivalsPage {
-    /// The instances, each with the time of its arrival as `creation_time`.
+    /// The instances, each with its arrival time as `creation_time`.
     pub instances: Vec<MeasuredInstance>,
-    /// Sequences of those that later subscribers of MQTT get.
+    /// Sequence numbers of the instances that are MQTT retained messages.
     pub retained: Vec<u64>,
-    /// Sequence of the next one, if there are more.
+    /// Sequence number of the next instance, if there are more.
     pub next: Option<u64>,
 }
 
-/// Instances with which an observer begins.
+/// The instances with which a watch starts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Beginning {
-    /// Those that arrived at this time or later.
+    /// Instances that arrived at or after this time.
     Since(Timestamp),
-    /// The newest one that each container ever got, if it is there, has content and is retained.
+    /// The last instance added to each container, if it still exists, has content and is retained.
     Retained,
 }
 
-/// Containers with instances for an observer.
+/// A page of the containers that have initial instances for a watch.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ContainersPage {
-    /// Each with the sequence of the first one.
+    /// The containers, each with the sequence number of its first such instance.
     pub containers: Vec<(Path, u64)>,
-    /// The place of the next page, if the search is not complete.
+    /// The cursor for the next page, if the search is incomplete.
     pub after: Option<Vec<u8>>,
 }
 
-/// Returns the instances of a container from a sequence on; `None` if there is no such container.
+/// Returns a container's instances starting at sequence number `from`; `None` if there is no such container.
 ///
 /// # Errors
 /// The state cannot be read.
@@ -85,7 +85,7 @@ fn arrival_time(instance: &Instance) -> Timestamp {
     instance.creation_time.max(instance.last_modified_time)
 }
 
-/// Returns an instance with the time of its arrival; its readings keep their times.
+/// Converts an instance so that its creation time is its arrival time. Its readings keep their times.
 fn as_arrived(instance: Instance) -> MeasuredInstance {
     let arrived = arrival_time(&instance);
     let span = if arrived == instance.creation_time { instance.span } else { Some(instance.measured()) };
@@ -115,8 +115,8 @@ pub fn time_of_last<V: TreeView>(
     time
 }
 
-/// Returns containers at or below `scope` that have instances with which an observer begins. `after` is the place that the page
-/// before has named.
+/// Returns the containers at or below `scope` that have initial instances for a watch. `after` is the cursor from the
+/// previous page.
 ///
 /// # Errors
 /// The state cannot be read.
@@ -162,7 +162,7 @@ pub fn containers_with<V: TreeView>(
     Ok(page)
 }
 
-/// Returns the sequence of the first instance of a container with which an observer begins.
+/// Returns the sequence number of the instance at which a watch on the container starts.
 fn first_instance<V: TreeView>(
     tree: &Tree<'_, V>,
     container: &Path,

@@ -18,7 +18,7 @@ use crate::{
 };
 use std::ops::ControlFlow;
 
-/// Maximum number of commands in one answer.
+/// Maximum number of commands in one response.
 const COMMANDS_MAX: usize = 64;
 
 /// Name of the management object that every managed device has.
@@ -27,19 +27,19 @@ pub const DEVICE_INFO: &str = "deviceInfo";
 /// The part of the tree that a session with a device needs.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct DeviceState {
-    /// Commands that have not ended, the oldest first.
+    /// Unfinished commands, oldest first.
     pub commands: Vec<OpenCommand>,
-    /// `remTriggerAddr` of its scl: where to wake it.
+    /// `remTriggerAddr` of the device's scl: the address for waking the device.
     pub trigger_address: Option<String>,
-    /// Objects of its data model that applications want to see.
+    /// Objects in the device's data model that applications have requested.
     pub objects: Vec<WantedObject>,
-    /// Changes of parameters that applications wait for. They are not stored: the leader has them in memory.
+    /// Parameter changes that applications are waiting for. They exist only in the leader's memory.
     pub changes: Vec<ParameterChange>,
     /// Objects that applications want the device to add.
     pub additions: Vec<NewObject>,
 }
 
-/// A command that waits for a device or runs on it.
+/// A command that is queued for a device or running on it.
 #[derive(Clone, PartialEq, Debug)]
 pub struct OpenCommand {
     /// The execInstance.
@@ -48,7 +48,7 @@ pub struct OpenCommand {
     pub cmd_type: String,
     /// The execInstance as stored, with its arguments.
     pub representation: Representation,
-    /// Its eTag.
+    /// The eTag of the execInstance.
     pub etag: String,
 }
 
@@ -90,7 +90,7 @@ fn instances<V: TreeView>(view: &V, mgmt_objs: &Path) -> Result<Vec<Path>, V::Er
     corrupt.map_or(Ok(paths), Err)
 }
 
-/// Returns a command, unless it has ended.
+/// Returns the command at `path`, unless it has finished.
 fn open<V: TreeView>(tree: &Tree<'_, V>, path: Path) -> Result<Option<OpenCommand>, V::Error> {
     let Some(instance) = tree.resource(&path)? else { return Ok(None) };
     if instance.representation.text("execStatus") == Some("FINISHED") {

@@ -1,14 +1,14 @@
 //! Discovery in one shard (docs/standard/procedures.md 11): finds the resources that match the criteria, a bounded part
 //! at a time.
 //!
-//! With a searchString, the entries of the first one are read from the index and the resources checked, so the cost
-//! depends on the number of resources that have it. Without one, the index of types is read below the prefix. A step
-//! ends after a number of entries, matching or not, and returns a cursor for the next one; changes in between are seen
-//! as they are then.
+//! With a searchString, the index entries for the first searchString are read and their resources checked, so the cost
+//! depends on the number of resources that have it. Without one, the type index is read below the prefix. A step stops
+//! after a fixed number of entries, matching or not, and returns a cursor for the next step. Each step reads the
+//! current state, not a snapshot.
 //!
-//! The caller decides who may know of a candidate, because it can fetch the accessRights: each candidate has its
-//! governing right. It can also give its verdict in advance ([`discover_visible`]), which spares a hidden resource from being
-//! compared with the criteria, and the instances of a hidden container from being read.
+//! The caller decides who may discover a candidate, because the caller can fetch accessRights; each candidate carries
+//! its governing accessRight. The caller can also filter in advance ([`discover_visible`]), which avoids matching
+//! hidden resources against the criteria and reading the instances of hidden containers.
 
 mod onem2m;
 
@@ -36,7 +36,7 @@ pub struct Search {
     pub criteria: FilterCriteria,
     /// Only resources at or below this path are found.
     pub prefix: Path,
-    /// For a search by oneM2M. It replaces the criteria, and candidates are the texts of [`Match`]es.
+    /// The filter of a oneM2M search. It replaces the criteria, and candidates are then formatted [`Match`]es.
     pub filter: Option<Filter>,
 }
 
@@ -46,7 +46,7 @@ pub struct Candidate {
     /// The reported URI: the resource's address, or for an announcement that of the original
     /// (docs/standard/sources.md D-8).
     pub uri: String,
-    /// The right whose DISCOVER decides.
+    /// The accessRight whose DISCOVER permission applies.
     pub governing: GoverningRight,
 }
 
@@ -74,10 +74,10 @@ impl Search {
     /// Reads the criteria of a request to `discovery` whose searchPrefix belongs to this SCL.
     ///
     /// # Errors
-    /// The refusal names the parameter.
+    /// The error names the invalid parameter.
     pub fn new(scl: &Scl, criteria: &FilterCriteria) -> Result<Search, Refusal> {
-        if criteria.max_size.is_some_and(|most| most <= 0) {
-            return Err(Refusal::attribute("maxSize", "must be above 0"));
+        if let Some(max_size) = criteria.max_size.filter(|max_size| *max_size <= 0) {
+            return Err(Refusal::attribute("maxSize", format_args!("must be greater than 0, got {max_size}")));
         }
         let prefix = match criteria.search_prefix.as_deref().map(str::trim) {
             None | Some("") => Path::scl_base(),
@@ -88,16 +88,16 @@ impl Search {
         Ok(Search { criteria: criteria.clone(), prefix, filter: None })
     }
 
-    /// Returns the search below a resource that a filter of oneM2M asks for.
+    /// Returns the search for a oneM2M filter below `prefix`.
     pub fn by_filter(prefix: Path, filter: Filter) -> Search {
-        // They spare a container's other instances from being read.
+        // The time bounds avoid reading a container's other instances.
         let (from, created_before) = filter.creation_times();
         let created_after = from.map(|from| Timestamp(from.0 - 1));
         let criteria = FilterCriteria { created_after, created_before, ..FilterCriteria::default() };
         Search { criteria, prefix, filter: Some(filter) }
     }
 
-    /// Returns searchPrefix if it belongs to another SCL, which must then answer the whole request
+    /// Returns searchPrefix if it belongs to another SCL, which must then handle the whole request
     /// (docs/standard/procedures.md 11.6).
     pub fn elsewhere<'a>(scl: &Scl, criteria: &'a FilterCriteria) -> Option<&'a str> {
         let prefix = criteria.search_prefix.as_deref().map(str::trim).filter(|prefix| !prefix.is_empty())?;
@@ -184,7 +184,7 @@ pub fn discover<V: TreeView>(
     discover_visible(view, scl, search, from, visits, &mut |_| Ok(false))
 }
 
-/// Like [`discover`], without the resources whose right `is_hidden` returns true for.
+/// Like [`discover`], but omits the resources for whose governing accessRight `is_hidden` returns true.
 ///
 /// # Errors
 /// This replica cannot read its own state.
@@ -226,7 +226,7 @@ pub fn discover_visible<V: TreeView>(
     Ok(Page { candidates: step.candidates, next: None })
 }
 
-/// A key of the index and the path that it refers to.
+/// An index key and the path that it refers to.
 type Entry = (Vec<u8>, Path);
 
 /// The position at which a stage continues.
@@ -240,14 +240,14 @@ struct Step<'a, V: TreeView> {
     tree: Tree<'a, V>,
     search: &'a Search,
     is_hidden: &'a mut dyn FnMut(&GoverningRight) -> Result<bool, V::Error>,
-    /// The last right that `is_hidden` was asked about, and its verdict. Neighbours in the index mostly share their right.
+    /// Caches the last argument and result of `is_hidden`. Adjacent index entries usually share an accessRight.
     last_verdict: Option<(GoverningRight, bool)>,
     candidates: Vec<Candidate>,
     visits_left: usize,
 }
 
 impl<V: TreeView> Step<'_, V> {
-    /// Returns the right, unless it hides its resources.
+    /// Returns `governing`, unless it hides its resources from the caller.
     fn unless_hidden(&mut self, governing: GoverningRight) -> Result<Option<GoverningRight>, V::Error> {
         let is_hidden = match &self.last_verdict {
             Some((last, is_hidden)) if *last == governing => *is_hidden,
@@ -260,7 +260,7 @@ impl<V: TreeView> Step<'_, V> {
         Ok((!is_hidden).then_some(governing))
     }
 
-    /// Checks the resources with a term.
+    /// Checks the resources that are indexed under a term.
     fn index(&mut self, term: Term<'_>, after: Option<Vec<u8>>) -> Result<Option<Place>, V::Error> {
         let (entries, is_all) = self.entries(term, after.as_deref(), self.visits_left)?;
         self.visits_left -= entries.len();
@@ -309,7 +309,7 @@ impl<V: TreeView> Step<'_, V> {
         Ok(Some(Place { after, instance: 0 }))
     }
 
-    /// Checks the instances of a container from a sequence on; returns the sequence to continue with.
+    /// Checks a container's instances starting at sequence number `from`; returns the sequence number to continue with.
     fn instances(&mut self, container: &Path, from: u64) -> Result<Option<u64>, V::Error> {
         let Some(state) = self.tree.instances(container)?.filter(|state| state.count > 0) else {
             return Ok(None);

@@ -1,4 +1,4 @@
-//! Lists the instances of a container that a filter selects, within a limit on the cost of an answer.
+//! Lists the instances of a container that a filter selects, with limits on the cost of a response.
 
 use crate::{
     Path, Refusal, StatusCode, TreeView,
@@ -9,11 +9,11 @@ use crate::{
 };
 use std::ops::ControlFlow;
 
-/// Maximum number of instances in one answer.
+/// Maximum number of instances in one response.
 pub const LISTED_INSTANCES_MAX: usize = 10_000;
-/// Maximum number of octets of content in one answer (of metadata, if only that was requested).
+/// Maximum bytes of content in one response (of metadata, if only metadata was requested).
 pub const LISTED_BYTES_MAX: u64 = 16 << 20;
-/// Maximum number of instances read for one answer, selected or not.
+/// Maximum number of instances read for one response, selected or not.
 pub const VISITED_INSTANCES_MAX: usize = 100_000;
 
 /// Returns the selected instances, oldest first.
@@ -63,15 +63,15 @@ pub(super) fn select<V: TreeView>(
 
 fn excess(selected: usize, bytes: u64, visited: usize) -> Option<Refusal> {
     let what = if selected > LISTED_INSTANCES_MAX {
-        format!("more than {LISTED_INSTANCES_MAX} instances in one answer")
+        format!("the response would contain more than {LISTED_INSTANCES_MAX} instances")
     } else if bytes > LISTED_BYTES_MAX {
-        format!("more than {LISTED_BYTES_MAX} octets in one answer")
+        format!("the response would contain more than {LISTED_BYTES_MAX} bytes")
     } else if visited > VISITED_INSTANCES_MAX {
-        format!("more than {VISITED_INSTANCES_MAX} instances to look at")
+        format!("the request would scan more than {VISITED_INSTANCES_MAX} instances")
     } else {
         return None;
     };
-    let info = format!("{what}: narrow it with createdAfter and createdBefore, or ask for metaDataOnly");
+    let info = format!("{what}; narrow it with createdAfter and createdBefore, or use metaDataOnly");
     Some(Refusal::new(StatusCode::Forbidden, info))
 }
 

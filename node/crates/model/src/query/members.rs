@@ -1,9 +1,8 @@
-//! The lists of a collection, page by page: a listing needs memory for one page, however many members there are.
+//! Paginates the member lists of a collection, so that a listing needs memory for only one page.
 //!
-//! A page reads a number of members in order of their names, whatever their types, and shows those that belong to one
-//! list, because the document names all containers of a collection before its locationContainers. Each list is
-//! therefore read separately. The position of the next page consists of the list and the last name, so nothing has to
-//! be remembered between pages.
+//! A page reads members of all types in name order and returns those that belong to one list, because the document
+//! lists all containers of a collection before its locationContainers. Each list is therefore read separately. The
+//! cursor consists of the list and the last name, so the server keeps no state between pages.
 //!
 //! Invariants: a member that exists from the first page to the last is listed exactly once; one that is created or
 //! deleted meanwhile may be listed or not.
@@ -19,10 +18,10 @@ use crate::{
 
 /// Limits for one page.
 pub const PAGE: PageLimits = PageLimits { members: 1_000, bytes: 256 << 10 };
-/// Limits for a complete list, for issuers that cannot ask for pages.
+/// Limits for a complete list, for issuers that cannot request pages.
 pub const WHOLE: PageLimits = PageLimits { members: usize::MAX, bytes: 4 << 20 };
 
-/// Selects the members of a page that belong to the answer, and returns the position of the next page.
+/// Selects the members of a page that belong in the response, and returns the position of the next page.
 pub fn cut(
     lists: &[(&'static str, ResourceType)],
     listing: &Listing,
@@ -48,16 +47,16 @@ pub fn cut(
     (members, next)
 }
 
-/// Builds the answer for a page after the first.
+/// Builds the response for a page after the first.
 pub fn page(place: &ListPlace, members: Vec<Member>, next: Option<ListPlace>) -> ResponsePrimitive {
     let entries = members.into_iter().map(|(_, member)| member).collect();
     let body = Body::Attribute { name: place.list.clone(), value: Value::References(entries) };
     ResponsePrimitive { body, next, ..ResponsePrimitive::status(StatusCode::Ok) }
 }
 
-/// Returns the refusal for a listing that is too long, for issuers that cannot ask for pages.
+/// Returns the error for a listing that is too long, for issuers that cannot request pages.
 pub fn too_long(max: impl std::fmt::Display) -> Refusal {
-    Refusal::new(StatusCode::Forbidden, format!("more than {max} of members in one answer"))
+    Refusal::new(StatusCode::Forbidden, format!("the member list exceeds the limit of {max} for one response"))
 }
 
 /// Joins the pages of all shards, each with up to `share` members after the same name, into one page of a root

@@ -1,7 +1,7 @@
-//! A page of a container's instances in the order of measurement ([`readings`](crate::readings)).
+//! A page of a container's instances in measurement order ([`readings`](crate::readings)).
 //!
-//! Those on time are read in the order of their arrival, late ones by their index (`late`), and both are merged. A page costs
-//! as many instances as it has, and a binary search if it does not begin at the end.
+//! On-time instances are read in arrival order, late instances from their index (`late`), and the two are merged. A
+//! page costs one read per instance, plus a binary search unless it starts at an end of the container.
 
 use super::RetrieveResult;
 use crate::{
@@ -18,12 +18,12 @@ use std::{collections::BTreeMap, ops::ControlFlow};
 
 /// Maximum number of instances in a page.
 pub const READINGS_INSTANCES_MAX: u32 = 1_000;
-/// Number of octets of content that ends a page.
+/// Content size in bytes at which a page is full.
 pub const READINGS_OCTETS_MAX: u32 = 1 << 20;
-/// Number of late instances in a row after which the next one on time is searched for.
+/// Number of consecutive late instances after which a binary search finds the next on-time instance.
 const LATE_RUN: usize = 16;
 
-/// Answers a RETRIEVE of readings.
+/// Handles a RETRIEVE of readings.
 pub(super) fn retrieve<V: TreeView>(
     tree: &Tree<'_, V>,
     container: &Path,
@@ -62,7 +62,7 @@ fn page<V: TreeView>(
     search.merge(on_time, late)
 }
 
-/// The place of an instance, as numbers that ascend in the order of the query.
+/// The sort key of an instance, ascending in the order of the query.
 type Rank = (i64, u64);
 
 struct Search<'a, V> {
@@ -90,7 +90,7 @@ impl<V: TreeView> Search<'_, V> {
         }
     }
 
-    /// Returns true if the instance has readings of the time and comes after the page before.
+    /// Returns true if the instance has readings in the time range and comes after the previous page.
     fn selects(&self, span: MeasuredSpan, sequence: u64) -> bool {
         let rank = self.rank(self.place(span, sequence));
         self.query.since.is_none_or(|since| span.last >= since)
@@ -98,7 +98,7 @@ impl<V: TreeView> Search<'_, V> {
             && self.query.after.is_none_or(|after| rank > self.rank(after))
     }
 
-    /// Returns true if neither this instance on time nor a further one has readings of the time.
+    /// Returns true if neither this on-time instance nor any following one has readings in the time range.
     fn is_over(&self, span: MeasuredSpan) -> bool {
         match self.query.order {
             ReadingsOrder::OldestFirst => self.query.until.is_some_and(|until| span.first >= until),
@@ -110,8 +110,8 @@ impl<V: TreeView> Search<'_, V> {
         self.query.order == ReadingsOrder::NewestFirst
     }
 
-    /// Returns the selected instances on time. If they do not fit into a page, there is one more, and its rank: nothing after
-    /// it belongs to the page.
+    /// Returns the selected on-time instances. If they do not fit into a page, the result includes one extra instance
+    /// and its rank; nothing after that rank belongs to the page.
     fn on_time(&self) -> Result<(Vec<Instance>, Option<Rank>), V::Error> {
         let (mut from, mut to) = self.arrivals()?;
         let mut instances = Vec::new();
@@ -154,7 +154,7 @@ impl<V: TreeView> Search<'_, V> {
                 return Err(corrupt);
             }
             let Some((sequence, behind)) = last_late else { break };
-            // Late instances do not change the newest reading, so the next one on time is where it changes.
+            // Late instances do not change the newest reading, so the next on-time instance is where it changes.
             match self.query.order {
                 ReadingsOrder::OldestFirst => {
                     from = self.first_not((sequence + 1, to), |newest| newest <= behind)?;
@@ -168,7 +168,7 @@ impl<V: TreeView> Search<'_, V> {
         Ok((instances, end))
     }
 
-    /// Returns the sequences from and to which instances on time can be selected.
+    /// Returns the range of sequence numbers in which on-time instances can match.
     fn arrivals(&self) -> Result<(u64, u64), V::Error> {
         let ReadingsQuery { since, until, order, after, .. } = *self.query;
         let (oldest, next) = (self.state.oldest, self.state.next);
@@ -180,7 +180,7 @@ impl<V: TreeView> Search<'_, V> {
             },
             ReadingsOrder::NewestFirst => match (after, until) {
                 (Some(after), _) => (oldest, self.first_not((oldest, next), |newest| newest <= after)?),
-                // The instance that reaches this time may begin before it.
+                // The instance that reaches this time may start before it.
                 (None, Some(until)) => {
                     let reaching = self.first_not((oldest, next), |newest| newest < until)?;
                     (oldest, next.min(reaching + 1))
@@ -208,7 +208,7 @@ impl<V: TreeView> Search<'_, V> {
                 };
                 let span = instance.span;
                 let longest = Timestamp(span.first.0.saturating_add_unsigned(group.length_max()));
-                // This one and the rest of the group have no lower rank.
+                // This instance and the rest of the group have at least this rank.
                 let (lowest, _) = self.rank(self.place(MeasuredSpan { last: longest, ..span }, 0));
                 if end.is_some_and(|end| (lowest, 0) > end) {
                     return ControlFlow::Break(());
@@ -229,7 +229,7 @@ impl<V: TreeView> Search<'_, V> {
         corrupt.map_or(Ok(instances), Err)
     }
 
-    /// Returns the times from and to which the selected late instances of a group can begin.
+    /// Returns the time range in which the selected late instances of a group can start.
     fn beginnings(&self, group: LateGroup) -> (Timestamp, Timestamp) {
         let ReadingsQuery { since, until, order, after, .. } = *self.query;
         let reaching = since.map(|since| Timestamp(since.0.saturating_sub_unsigned(group.length_max())));
@@ -244,7 +244,7 @@ impl<V: TreeView> Search<'_, V> {
         }
     }
 
-    /// Returns the page with the first instances of both.
+    /// Merges the on-time and late instances into one page.
     fn merge(&self, on_time: Vec<Instance>, late: BTreeMap<Rank, u64>) -> Result<ReadingsPage, V::Error> {
         let mut page = ReadingsPage::default();
         let mut octets = 0;
@@ -281,7 +281,7 @@ impl<V: TreeView> Search<'_, V> {
     }
 }
 
-/// Returns an instance as readers of readings get it.
+/// Converts an instance to the form that readings queries return.
 pub(super) fn measured(instance: Instance) -> MeasuredInstance {
     let Instance { id, sequence, creation_time, span, content, content_types, .. } = instance;
     let content_type = content.content_type.or_else(|| content_types.into_iter().next());

@@ -1,7 +1,7 @@
-//! Resolves notifications that refer to stored data when the notify is created: to the members of a collection, or to
-//! instances that are kept anyway. That keeps the cost of queueing a notification constant.
+//! Resolves notifications that refer to stored data (a collection's members, or instances that are stored anyway) when
+//! they are sent. References keep the cost of queueing a notification constant.
 //!
-//! The data is read under the present access right, so nothing is read for a subscription that no longer exists.
+//! The data is read under the current accessRight, so nothing is read for a subscription that no longer exists.
 
 use super::{listing, members};
 use crate::{
@@ -16,14 +16,14 @@ use crate::{
 };
 use std::ops::ControlFlow;
 
-/// Maximum number of instances read for a first notify, selected or not.
+/// Maximum number of instances read for a subscription's first notification, selected or not.
 const VISITED_MAX: usize = 10_000;
 
 /// Reads the data that a notification refers to; other notifications are returned unchanged.
 ///
-/// A collection is shown in its present state, or without representation if it is gone or has more members than one
-/// page. Instances that are gone are left out; if none are left, the notification is void (`outbox::is_void`), unless
-/// it is the first one of the subscription.
+/// A collection is shown in its current state, or without a representation if it was deleted or its members exceed one
+/// page. Deleted instances are omitted; if none remain, the notification is void (`outbox::is_void`), unless it is the
+/// subscription's first.
 pub fn resolve_references<V: TreeView>(
     view: &V,
     scl: &Scl,
@@ -101,7 +101,7 @@ fn instances<V: TreeView>(
     Ok(Notification::Representation(representation))
 }
 
-/// Returns the newest instances that fit into a notify, oldest first.
+/// Returns the newest instances that fit into one notification, oldest first.
 fn present<V: TreeView>(
     tree: &Tree<'_, V>,
     container: &Path,

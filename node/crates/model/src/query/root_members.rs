@@ -9,7 +9,7 @@ use crate::{
 };
 use std::ops::ControlFlow;
 
-/// Maximum number of subtrees with resources of a type that are looked at to find the members of this type.
+/// Maximum number of subtrees examined in the type index to find the members of one type.
 const SUBTREES_VISITED_MAX: usize = 10_000;
 
 /// Lists the members of a root collection in this shard by name, from `after` (exclusive), at most `limit`.
@@ -53,8 +53,8 @@ pub fn list_members<V: TreeView>(
     Ok(members)
 }
 
-/// Like [`list_members`] from the first name on, but it leaves out other types if this one is rare in the shard, as
-/// announcements are in sclBase's collections. The index of types then finds the members.
+/// Like [`list_members`] starting at the first name, but uses the type index and omits other types if `member_type` is
+/// rare in the shard, as announcements are in sclBase's collections.
 ///
 /// # Errors
 /// This replica cannot read its own state.

@@ -66,7 +66,7 @@ fn filters_select_instances() {
 }
 
 #[test]
-fn time_filters_find_their_way_over_gaps() {
+fn time_filters_handle_gaps_in_the_sequence() {
     let mut memory = fixture::tree();
     let path = fixture::path(C);
     for gone in [2, 3] {
@@ -85,7 +85,7 @@ fn time_filters_find_their_way_over_gaps() {
 }
 
 #[test]
-fn a_listing_stops_at_its_bound_and_says_how_to_narrow() {
+fn a_listing_over_the_limit_is_rejected_with_a_hint() {
     let mut memory = Memory::default();
     fixture::put(&mut memory, C, ResourceType::Container, &[]);
     fixture::put(&mut memory, "applications/a", ResourceType::Application, &[]);
@@ -105,7 +105,7 @@ fn a_listing_stops_at_its_bound_and_says_how_to_narrow() {
 }
 
 #[test]
-fn content_is_answered_raw() {
+fn content_is_returned_raw() {
     let memory = fixture::tree();
     for (below, expected) in [
         ("oldest/content", Ok(("text/plain; charset=utf-8", "1"))),
@@ -127,7 +127,7 @@ fn content_is_answered_raw() {
 }
 
 #[test]
-fn partial_addressing_answers_the_attribute_alone() {
+fn partial_addressing_returns_only_the_attribute() {
     let memory = fixture::tree();
     let list = Value::List(vec!["x".into()]);
     for (below, expected) in [
@@ -157,7 +157,7 @@ fn partial_addressing_answers_the_attribute_alone() {
 }
 
 #[test]
-fn an_accessor_in_the_query_selects_of_an_instance_too() {
+fn an_accessor_in_the_query_also_applies_to_an_instance() {
     let memory = fixture::tree();
     for (target, accessor, expected) in [
         ("latest", "contentSize", "contentSize"),
@@ -182,7 +182,7 @@ fn an_accessor_in_the_query_selects_of_an_instance_too() {
 }
 
 #[test]
-fn answers_carry_validators_that_make_the_next_one_short() {
+fn responses_carry_validators_for_conditional_requests() {
     let memory = fixture::tree();
     for target in
         ["", "applications/a", C, &format!("{C}/contentInstances"), &format!("{C}/contentInstances/latest")]
@@ -190,7 +190,7 @@ fn answers_carry_validators_that_make_the_next_one_short() {
         let first = ask(&memory, target, |_| ());
         assert_eq!(first.status, StatusCode::Ok, "{target}");
         assert!(first.last_modified.is_some(), "{target}");
-        let etag = first.etag.expect("every answer has an eTag");
+        let etag = first.etag.expect("every response has an eTag");
         let again = ask(&memory, target, |request| request.conditions.if_none_match = vec![etag.clone()]);
         assert_eq!((again.status, again.body, again.etag), (StatusCode::NotModified, Body::None, Some(etag)));
     }
@@ -318,7 +318,7 @@ fn pages_of_a_listing_show_every_member_once_in_the_list_of_its_type() {
         matches!(last.body, Body::Attribute { value: Value::References(listed), .. } if listed.len() == 333)
     );
     assert_eq!(last.next, None);
-    // A page of a list that was not requested is refused; it is not an empty last page.
+    // A page of a list that was not requested is rejected, not returned as an empty last page.
     let other = ListPlace { list: "containerCollection".into(), after: None };
     let refused = ask(&memory, one, |request| request.listing = Listing::From(other));
     assert_eq!(refused.status, StatusCode::BadRequest);
@@ -333,7 +333,7 @@ fn a_few_members_are_one_page_with_its_validators() {
 }
 
 #[test]
-fn a_page_of_all_shards_ends_where_the_first_of_them_does() {
+fn a_merged_page_ends_at_the_lowest_last_name_of_the_full_parts() {
     let part = |names: &str| -> Vec<Member> {
         let member =
             |id: &str| (ResourceType::Container, NamedReference { id: id.into(), uri: String::new() });
@@ -350,7 +350,7 @@ fn a_page_of_all_shards_ends_where_the_first_of_them_does() {
 }
 
 #[test]
-fn a_collection_of_a_hundred_thousand_is_listed_in_pages_and_told_without_its_members() {
+fn a_large_collection_is_listed_in_pages_and_notified_without_its_members() {
     const COUNT: usize = 100_000;
     let mut memory = Memory::default();
     put(&mut memory, "applications/a", ResourceType::Application, &[]);
@@ -367,7 +367,7 @@ fn a_collection_of_a_hundred_thousand_is_listed_in_pages_and_told_without_its_me
             .records
             .insert(Key::resource(&at), Record::Resource(record::Resource { path: at, ..one.clone() }));
     }
-    // The whole listing would take megabytes, so an issuer that cannot ask for pages is refused.
+    // The full listing would take megabytes, so an issuer that cannot request pages is rejected.
     let refused = ask(&memory, "applications/a/containers", |_| ());
     assert_eq!(refused.status, StatusCode::Forbidden);
     let (listed, pages) = paged(&memory, "applications/a/containers");
@@ -377,7 +377,7 @@ fn a_collection_of_a_hundred_thousand_is_listed_in_pages_and_told_without_its_me
     // Each of the four lists is read separately, past `subscriptions` too.
     assert_eq!(pages, 4 * (COUNT + 1).div_ceil(members::PAGE.members));
 
-    // A notify cannot list so many members, and says only that the collection changed.
+    // A notification cannot list so many members, and reports only that the collection changed.
     let subscription = containers.child("subscriptions").child("s");
     put(&mut memory, "applications/a/containers/subscriptions/s", ResourceType::Subscription, &[]);
     let told = |memory: &Memory| {
@@ -387,7 +387,7 @@ fn a_collection_of_a_hundred_thousand_is_listed_in_pages_and_told_without_its_me
     for n in 100..COUNT {
         memory.records.remove(&Key::resource(&containers.child(format!("c{n}"))));
     }
-    let Notification::Representation(whole) = told(&memory) else { panic!("few members are told") };
+    let Notification::Representation(whole) = told(&memory) else { panic!("a small collection is listed") };
     assert!(
         matches!(whole.get("containerCollection"), Some(Value::References(listed)) if listed.len() == 100)
     );

@@ -1,15 +1,16 @@
-//! Aggregations: notifies from the members of a group, collected and sent on together
-//! (docs/standard/procedures.md 8.7).
+//! Aggregations: notifications from the members of a group, batched and forwarded together (docs/standard/procedures.md
+//! 8.7).
 //!
-//! A subscriber that subscribes at the members of a group and names an aggregateURI gets an aggregation in the group: a
-//! subscription at `<group>/aggregations/<name>` that watches nothing. The members' subscriptions have its door as
-//! their contact. Notifies that arrive there wait in the aggregation's outbox queue and leave as notifyCollections.
+//! A subscriber that subscribes to the members of a group and specifies an aggregateURI gets an aggregation in the
+//! group: a subscription at `<group>/aggregations/<name>` that watches nothing. The members' subscriptions use the
+//! aggregation endpoint as their contact. Notifications that arrive there wait in the aggregation's outbox queue and
+//! are sent as notifyCollections.
 //!
-//! Anyone who knows the door may notify there, so the name cannot be guessed. It ends with a hash of the members'
-//! subscription, by which the subscriptions and their aggregation are changed and deleted together.
+//! Anyone who knows the endpoint may send notifications to it, so the name is unguessable. It ends with a hash of the
+//! members' subscription, so that the subscriptions and their aggregation can be updated and deleted together.
 //!
-//! Invariants: an aggregation belongs to its group's subtree and is deleted with the group; a notify that the door
-//! answered with 2xx is in the outbox.
+//! Invariants: an aggregation belongs to its group's subtree and is deleted with the group; a notification that the
+//! endpoint acknowledged with 2xx is in the outbox.
 
 pub use crate::renamed::aggregation::*;
 
@@ -26,11 +27,12 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 /// Segment of a group's aggregations.
 pub const AGGREGATIONS: &str = "aggregations";
-/// Segment of the door, where the members notify. Not `contact`, which is an attribute of a subscription.
+/// Segment of the aggregation endpoint, to which the members send notifications. Not `contact`, which is a subscription
+/// attribute.
 pub const DOOR: &str = "collect";
 const SUBSCRIPTIONS: &str = "subscriptions";
 
-/// Returns true if the path has the form of an aggregation's; there may be none.
+/// Returns true if the path has the form of an aggregation's path. The aggregation may not exist.
 pub fn is_aggregation(path: &Path) -> bool {
     matches!(path.segments(), [.., groups, _, of, _] if groups == ResourceType::Groups.name() && of == AGGREGATIONS)
 }
@@ -40,7 +42,7 @@ pub fn of_group(group: &Path) -> Path {
     group.child(AGGREGATIONS)
 }
 
-/// Returns the door of an aggregation.
+/// Returns the endpoint of an aggregation.
 pub fn door(aggregation: &Path) -> Path {
     aggregation.child(DOOR)
 }
@@ -57,8 +59,8 @@ pub fn subscribed_at<'a>(suffix: &'a [String], name: Option<&'a str>) -> Option<
     }
 }
 
-/// Returns the name of a new subscription's aggregation, which is the same when the request is repeated. `drawn` is a
-/// random number, for requests without an id.
+/// Returns the name of a new subscription's aggregation, which is stable across retries. `drawn` is a random number,
+/// used for requests without an id.
 pub fn name(id: RequestId, drawn: u64, group: &Path, subscribed: (&[String], &str)) -> String {
     let mut hash = Xxh3::new();
     hash.update(b"aggregation");
@@ -89,7 +91,7 @@ pub fn receiver(subscription: &Resource) -> &str {
     if is_aggregation(&subscription.path) && !aggregate.is_empty() { aggregate } else { text("contact") }
 }
 
-/// Returns the notifies of a body, each completed with the requestingEntity and the contact of the subscription.
+/// Returns the notifications in a body, filling in a missing requestingEntity or contact from the subscription.
 pub(crate) fn filled_in(message: &Struct, subscription: &Resource) -> Vec<Struct> {
     let notifies: Vec<&Struct> = match message.name {
         "NotifyCollection" => message.all("notify").filter_map(as_struct).collect(),
@@ -118,12 +120,12 @@ fn as_struct(value: &Value) -> Option<&Struct> {
 /// The size of an aggregation's queue.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct QueueBacklog {
-    /// Notifies.
+    /// Number of notifications.
     pub entries: u64,
-    /// About how many octets they take.
+    /// Their approximate size in bytes.
     pub octets: u64,
-    /// Octets of all notifies ever queued. The next notify records it, so that the size can be computed from both ends
-    /// of the queue.
+    /// Total bytes of all notifications ever queued. The next notification records this value, so that the size can be
+    /// computed from the first and last entries.
     pub octets_before: u64,
 }
 
@@ -176,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_subscription_at_the_members_is_told_by_its_address() {
+    fn a_subscription_to_the_members_is_recognized_by_its_address() {
         let check = |at: &str, name: Option<&str>, expected: Option<(&str, &str)>| {
             let at = suffix(at);
             let found = subscribed_at(&at, name).map(|(above, name)| (above.join("/"), name.to_owned()));

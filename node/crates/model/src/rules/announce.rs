@@ -1,12 +1,13 @@
 //! announceTo: the SCLs at which a resource is to be announced, and the content of its announcements
 //! (docs/standard/procedures.md 10; TS 102 921 10.3.2.8).
 //!
-//! The wish is the stored attribute: addresses of local scl resources (`/m2m/scls/gw1`), determined before the command
-//! is logged (`validate::announcement`). The existing announcements are in an [`AnnouncementRecord`] beside the resource.
-//! `apply` creates it together with the wish, and it outlives the resource until the last announcement is deleted. An
-//! outbox entry says that wish and record differ. The courier has [`plan`](fn@plan) compute the difference, sends the requests,
-//! and logs the results. A new leader continues where the last one stopped: every step may be repeated, and a CREATE
-//! whose answer was lost is recognised by its CONFLICT.
+//! The announcement targets (`wish`) are the stored attribute: addresses of local scl resources (`/m2m/scls/gw1`),
+//! resolved before the command is logged (`validate::announcement`). The existing announcements are in an
+//! [`AnnouncementRecord`] next to the resource. `apply` creates the record together with the targets, and it outlives
+//! the resource until the last announcement is deleted. An outbox entry signals that the targets and the record differ.
+//! The dispatcher calls [`plan`](fn@plan) to compute the difference, sends the requests, and logs the results. A new
+//! leader resumes where the previous one stopped: every step is idempotent, and a CREATE whose response was lost is
+//! recognized by its CONFLICT.
 //!
 //! Invariants: a record names an SCL from before the first CREATE is sent to it until the announcement is known to be
 //! deleted; a resource has at most one such outbox entry.
@@ -38,8 +39,8 @@ pub enum AnnouncementOutcome {
     Stands(LiveAnnouncement),
     /// The announcement does not exist.
     Gone,
-    /// The SCL refused the announcement and is removed from sclList. An announcement that an earlier attempt may have
-    /// created is then looked for.
+    /// The SCL rejected the announcement and is removed from sclList. The dispatcher then looks for an announcement
+    /// that an earlier attempt may have created.
     Refused,
     /// The announcement could not be deleted: the SCL stays in sclList, or is added again.
     Kept,
@@ -83,7 +84,7 @@ pub fn scl_id(scl: &Scl, address: &str) -> Option<String> {
     }
 }
 
-/// A look-up needed to check a write; the resource may be in another subtree.
+/// A lookup needed to validate a write; the resource may be in another subtree.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SubtreeLookup<'a> {
     /// The resource at a path.
@@ -96,7 +97,7 @@ pub enum SubtreeLookup<'a> {
     Registered,
 }
 
-/// Wraps the result of a look-up of registered SCLs: each with its id and, unlike in a representation, its `link`.
+/// Wraps the result of a lookup of registered SCLs: each with its id and, unlike in a representation, its `link`.
 pub fn registered(mut scls: Vec<NamedReference>) -> Representation {
     scls.sort_by(|a, b| a.id.cmp(&b.id));
     let mut collection = Representation::new(ResourceType::Scls);
@@ -112,8 +113,8 @@ pub fn registered_in(collection: &Representation) -> &[NamedReference] {
     }
 }
 
-/// Returns a hash of an announcement's content, except `link`, which never changes. It is only compared with hashes
-/// made by this same function; if a later release computes another one, that costs an UPDATE and nothing else.
+/// Returns a hash of an announcement's content, except `link`, which never changes. If a later release computes a
+/// different hash, the only cost is one UPDATE.
 pub fn digest(resource: &Representation) -> u64 {
     let mut bytes = Vec::new();
     let mut put = |part: &str| {

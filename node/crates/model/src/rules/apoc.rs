@@ -32,7 +32,7 @@ pub fn is_open(resource: &Representation) -> bool {
         && resource.get("aPoCPaths").is_some()
 }
 
-/// The URI of a request that is sent on to an application.
+/// The destination of a request that is retargeted to an application.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ApplicationRoute {
     /// aPoC followed by the path, without a query.
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn shallow_takes_the_path_or_one_more_segment_and_deep_all_below() {
+    fn shallow_matches_the_path_or_one_more_segment_and_deep_everything_below() {
         check(&["led"], "led", Some("led"), Some("led"));
         check(&["led"], "led/1", None, Some("led"));
         check(&["led/"], "led", None, Some("led/"));
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn without_an_apoc_nothing_is_open() {
+    fn without_an_apoc_no_path_matches() {
         let mut application = application(&["led"]);
         application.remove("aPoC");
         assert_eq!(open(&application, &["led".to_owned()], MatchDepth::Deep), None);

@@ -1,12 +1,12 @@
 //! Polled channels: the URIs for sending and polling, and the queue between them (docs/standard/procedures.md 14).
 //!
-//! A channel has two virtual children. Anyone who was given `<channel>/contact` sends notifies there; the owner polls
-//! `<channel>/poll`. A message waits, in order, until the owner has polled it and confirmed its receipt. A
-//! communicationChannel also carries requests: only the SCL sends them (requestNotify), and the owner posts the results
-//! to `<channel>/answer` (responseNotify).
+//! A channel has two virtual children. Anyone who knows `<channel>/contact` sends notifications there; the owner polls
+//! `<channel>/poll`. Messages stay queued, in order, until the owner has polled and acknowledged them. A
+//! communicationChannel also carries requests: only the SCL sends them (requestNotify), and the owner posts the
+//! responses to `<channel>/answer` (responseNotify).
 //!
-//! Invariants: sequences of a channel's queue grow and are never reused, not even by a new channel at the same path;
-//! the queue belongs to the channel's subtree and is deleted with the channel.
+//! Invariants: the sequence numbers of a channel's queue increase and are never reused, not even by a new channel at
+//! the same path; the queue belongs to the channel's subtree and is deleted with the channel.
 
 use crate::{
     Path, ResourceType, TreeView, Value,
@@ -21,7 +21,7 @@ pub const CONTACT: &str = "contact";
 /// Segment that the owner polls.
 pub const POLL: &str = "poll";
 
-/// Segment at which the owner of a communicationChannel answers the requests that it received.
+/// Segment to which the owner of a communicationChannel posts its responses.
 pub const ANSWER: &str = "answer";
 
 /// Returns true for the types notificationChannel and communicationChannel.
@@ -29,17 +29,17 @@ pub fn is_channel(resource_type: ResourceType) -> bool {
     matches!(resource_type, ResourceType::NotificationChannel | ResourceType::CommunicationChannel)
 }
 
-/// Returns the channel whose longPollingURI has this form. The path alone does not tell if the channel exists.
+/// Returns the channel if `path` has the form of its longPollingURI. The channel may not exist.
 pub fn polled_at(path: &Path) -> Option<Path> {
     below_channel(path, POLL)
 }
 
-/// Returns the channel whose contactURI has this form. The path alone does not tell if the channel exists.
+/// Returns the channel if `path` has the form of its contactURI. The channel may not exist.
 pub fn contacted_at(path: &Path) -> Option<Path> {
     below_channel(path, CONTACT)
 }
 
-/// Returns the communicationChannel whose owner answers at a path of this form; it may not exist.
+/// Returns the communicationChannel if `path` has the form of its response URI. The channel may not exist.
 pub fn answered_at(path: &Path) -> Option<Path> {
     below_channel(path, ANSWER).filter(carries_requests)
 }
@@ -90,7 +90,7 @@ pub fn state<V: TreeView>(view: &V, channel: &Path) -> Result<Option<ChannelStat
     }
 }
 
-/// Returns the approximate size of a message in octets.
+/// Returns the approximate size of a message in bytes.
 pub fn octets(message: &Struct) -> u64 {
     message.fields.iter().map(|(name, value)| name.len() as u64 + value_octets(value)).sum()
 }
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_channel_is_told_by_the_shape_of_its_doors() {
+    fn a_channel_is_recognized_by_the_form_of_its_endpoints() {
         let channel = Some("/applications/a/notificationChannels/nc");
         check("/applications/a/notificationChannels/nc/poll", channel, None);
         check("/applications/a/notificationChannels/nc/contact", None, channel);

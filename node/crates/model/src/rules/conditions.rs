@@ -1,19 +1,20 @@
 //! Conditional requests (docs/standard/procedures.md 1.2 step 7): If-Match, If-None-Match, If-Modified-Since,
 //! If-Unmodified-Since.
 //!
-//! A condition given in whole seconds is compared in whole seconds: HTTP dates are no finer, so a client that sends
-//! back a time it was told must not be treated as outdated. Clients that need more precision use the eTag.
+//! A condition given in whole seconds is compared in whole seconds. HTTP dates have no finer resolution, and a client
+//! that sends back a time that it received must not be treated as stale. Clients that need more precision use the eTag.
 
 use crate::{Refusal, StatusCode, Timestamp, primitive::Conditions};
 
-/// Checks the conditions of a RETRIEVE: Ok if it is to be answered in full, else `NotModified` or `PreconditionFailed`.
+/// Checks the conditions of a RETRIEVE: Ok if the full response is to be sent, else `NotModified` or
+/// `PreconditionFailed`.
 pub fn for_read(
     conditions: &Conditions,
     etag: &str,
     last_modified: Option<Timestamp>,
 ) -> Result<(), Refusal> {
     check_unchanged(conditions, etag, last_modified)?;
-    // As in HTTP, the eTag decides alone where it is given.
+    // As in HTTP, an eTag takes precedence over the date.
     let modified = match (conditions.if_none_match.as_slice(), conditions.if_modified_since, last_modified) {
         ([], Some(since), Some(at)) => in_units_of(since, at) > since,
         (etags, _, _) => !matches(etags, etag),
@@ -21,7 +22,7 @@ pub fn for_read(
     if modified { Ok(()) } else { Err(Refusal::new(StatusCode::NotModified, "")) }
 }
 
-/// Checks the conditions of a write: Ok if it may go on, else `PreconditionFailed`.
+/// Checks the conditions of a write: Ok if it may proceed, else `PreconditionFailed`.
 pub fn for_write(
     conditions: &Conditions,
     etag: &str,
@@ -73,7 +74,7 @@ fn in_units_of(since: Timestamp, at: Timestamp) -> Timestamp {
 }
 
 fn failed_condition(condition: &str) -> Refusal {
-    Refusal::new(StatusCode::PreconditionFailed, format!("{condition}: does not hold"))
+    Refusal::new(StatusCode::PreconditionFailed, format!("{condition}: precondition failed"))
 }
 
 #[cfg(test)]
@@ -120,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn the_etag_decides_alone_where_it_is_given() {
+    fn the_etag_takes_precedence_over_the_date() {
         let conditions = Conditions {
             if_none_match: vec!["e0".into()],
             if_modified_since: Some(Timestamp(11_000)),

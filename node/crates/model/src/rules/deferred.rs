@@ -1,18 +1,19 @@
-//! Deferred requests (docs/standard/procedures.md 17): accepted with a 202, carried out once, their answers kept.
+//! Asynchronous (deferred) requests (docs/standard/procedures.md 17): accepted with 202 and executed once, after which
+//! their responses are stored.
 //!
-//! A deferred request belongs to its requestingEntity, not to its target. Everything of one entity is in a subtree of
-//! its own. The slot of that subtree is derived from the entity's name, and no resource can have its root, because a
-//! resource name contains no slash. A correlationID therefore means the same wherever the request is repeated, the same
-//! correlationID of another entity is another request, and the amount kept for one entity is counted in one place.
+//! An asynchronous request belongs to its requestingEntity, not to its target. Each entity's requests are in a separate
+//! subtree, whose slot is derived from the entity's name. No resource can collide with its root, because resource names
+//! contain no slash. A correlationID therefore identifies the same request wherever the retry arrives, different
+//! entities can use the same correlationID, and an entity's storage is counted in one place.
 //!
-//! An accepted request is an entry of the queue [`place`]. The leader carries it out under an id derived from its
-//! number ([`request_id`]), so that the reply table of the target shard recognises a second attempt. The answer
-//! replaces the request; if it is to be sent, it waits in the queue [`answers`] until its contact has received it.
+//! An accepted request is an entry in the queue [`place`]. The leader executes it under an id derived from its number
+//! ([`request_id`]), so that the target shard's reply table deduplicates retries. The response replaces the request. If
+//! the response must be sent to a contact, it waits in the queue [`answers`] until it is delivered.
 //!
-//! Requests for other SCLs wait in lanes: see [`crate::saf`].
+//! Requests for other SCLs wait in store-and-forward queues (lanes): see [`crate::saf`].
 //!
-//! Invariants: a request is carried out here only while the reply table would still recognise a second attempt
-//! ([`WINDOW_MS`]); numbers grow within a shard and are never reused; the totals match what is kept.
+//! Invariants: a request is executed locally only while the reply table would still deduplicate a retry
+//! ([`WINDOW_MS`]); numbers increase within a shard and are never reused; the totals match the stored requests.
 
 pub use crate::renamed::deferred::*;
 
@@ -33,14 +34,14 @@ use bytes::Bytes;
 use std::ops::ControlFlow;
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
-/// Time after its acceptance during which a request may be carried out, or repeated by the next leader. The reply table
-/// remembers requests for longer.
+/// Time after acceptance during which a request may be executed, or retried by the next leader. The reply table retains
+/// requests for longer.
 pub const WINDOW_MS: i64 = 10 * 60_000;
-/// Requests accepted within this time share a session of the reply table. That keeps sessions few, and lets each one
-/// fall silent.
+/// Requests accepted within this interval share a client session in the reply table. That keeps the number of sessions
+/// low and lets each one become idle.
 const SESSION_MS: i64 = 60_000;
 
-/// Limits of the kept requests, set by the operator.
+/// The operator's limits on stored requests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Limits {
     /// For one requestingEntity.
@@ -52,35 +53,35 @@ pub struct Limits {
 /// A request to be accepted.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Deferral {
-    /// Its [`place`].
+    /// The request's [`place`].
     pub place: Path,
-    /// The encoded request as it will be carried out; this crate does not know the encoding.
+    /// The encoded request to execute; the encoding is opaque to this crate.
     pub request: Bytes,
-    /// Distinguishes a repetition from another request ([`digest`]).
+    /// Distinguishes a retry from a different request ([`digest`]).
     pub digest: u64,
     /// contactURI.
     pub contact: Option<String>,
-    /// Media type of an answer to the contact.
+    /// Media type of the response that is sent to the contact.
     pub media: NotifyMedia,
-    /// Time for which the answer is kept, milliseconds.
+    /// Retention time of the response, in milliseconds.
     pub lifetime_ms: u64,
-    /// Earliest time at which the answer may be forgotten: until then the SCL that passed the request on may repeat it.
+    /// Earliest time at which the response may be discarded. Until then, the forwarding SCL may retry the request.
     pub keep_until: Option<Timestamp>,
-    /// Set if another SCL must answer: the request is stored until that SCL can be reached.
+    /// Set if the request is for another SCL: it is stored until that SCL is reachable.
     pub storing: Option<StorageTerms>,
-    /// Limits of the kept requests.
+    /// Limits on stored requests.
     pub limits: Limits,
     /// See [`DeferredRequest::note`].
     pub note: Bytes,
 }
 
-/// Returns a hash of method and target, which distinguishes a repetition from another request with the same
+/// Returns a hash of the method and target, which distinguishes a retry from a different request with the same
 /// correlationID.
 pub fn digest(request: &RequestPrimitive) -> u64 {
     xxh3_64(format!("{:?} {}", request.method, request.target).as_bytes())
 }
 
-/// Returns the id under which a request is carried out. It does not depend on the leader.
+/// Returns the id under which a request is executed. The id does not depend on the leader.
 pub fn request_id(shard: ShardId, deferred: &DeferredRequest) -> RequestId {
     let mut session = Xxh3::new();
     session.update(b"deferred");
@@ -89,8 +90,8 @@ pub fn request_id(shard: ShardId, deferred: &DeferredRequest) -> RequestId {
     RequestId { session: session.digest().max(1), sequence: deferred.number, acked_below: 0 }
 }
 
-/// Returns the correlationID under which a stored request is passed on. It does not depend on the leader, so the next
-/// SCL recognises a second attempt, and it is different for each acceptance.
+/// Returns the correlationID under which a stored request is forwarded. The id does not depend on the leader, so the
+/// next SCL can deduplicate retries, and it differs each time a request is accepted.
 pub fn onward_id(scl: &str, shard: ShardId, place: &Path, deferred: &DeferredRequest) -> String {
     let mut id = Xxh3::new();
     for part in [scl, &deferred.entity, correlation_id(place)] {
@@ -103,13 +104,13 @@ pub fn onward_id(scl: &str, shard: ShardId, place: &Path, deferred: &DeferredReq
     format!("{:032x}", id.digest128())
 }
 
-/// Returns the answer, if there is one yet, to a repetition of an accepted request.
+/// Returns the stored response for a retry of an accepted request, if the response is available yet.
 ///
 /// # Errors
 /// The correlationID belongs to a different request or entity.
 pub fn known(deferred: &DeferredRequest, entity: &Entity, digest: u64) -> Result<Option<Bytes>, Refusal> {
     if deferred.entity != entity.0 || deferred.digest != digest {
-        let info = "X-etsi-correlationID: another request has it, whose answer is still kept";
+        let info = "X-etsi-correlationID: is in use by a different request that is still stored; use a new value";
         return Err(Refusal::new(StatusCode::Conflict, info));
     }
     Ok(deferred.answer.clone())
@@ -120,7 +121,7 @@ pub fn accepted() -> ResponsePrimitive {
     ResponsePrimitive::status(StatusCode::Accepted)
 }
 
-/// Returns the request at a place.
+/// Returns the request stored at `place`.
 ///
 /// # Errors
 /// This replica cannot read its own state and must stop.
@@ -133,7 +134,7 @@ pub fn find<V: TreeView>(view: &V, place: &Path) -> Result<Option<DeferredReques
     }
 }
 
-/// Returns the place of the request that goes first in a lane; `None` if the lane is empty.
+/// Returns the path of the first request in a store-and-forward queue; `None` if the queue is empty.
 ///
 /// # Errors
 /// This replica cannot read its own state and must stop.
@@ -164,7 +165,7 @@ pub fn stored<V: TreeView>(view: &V) -> Result<Vec<(Rcat, RequestTotals)>, V::Er
 pub struct StoredBacklog {
     /// Number of requests.
     pub entries: u64,
-    /// Their octets.
+    /// Their total size in bytes.
     pub octets: u64,
     /// Time at which the oldest was accepted.
     pub oldest: Timestamp,
@@ -173,7 +174,7 @@ pub struct StoredBacklog {
 }
 
 impl StoredBacklog {
-    /// Counts one request. `None`: it is not for another SCL, or has its answer.
+    /// Returns the totals for one request; `None` if it is not for another SCL or already has a response.
     pub fn of(request: &DeferredRequest) -> Option<(StoredBacklogKey, StoredBacklog)> {
         let DeferredRequest { entity, at, forwarding: Some(forwarding), octets, answer: None, .. } = request
         else {
@@ -214,7 +215,7 @@ mod tests {
     use crate::Method;
 
     #[test]
-    fn a_request_that_is_to_be_answered_later_belongs_to_who_asks() {
+    fn an_asynchronous_request_belongs_to_its_requesting_entity() {
         let entity = Entity("http://gw.example.org/m2m".into());
         let target = Path::parse("containers/c").unwrap();
         let mut request = RequestPrimitive::new(Method::Delete, target.clone(), entity.clone());
@@ -223,6 +224,6 @@ mod tests {
         assert_eq!(request.subtree(), Some(home(&entity)));
         let answer = crate::value::Struct { name: "ResponseNotify", fields: Vec::new() };
         request.body = crate::Body::Message(answer);
-        assert_eq!(request.subtree(), Some(target.subtree()), "an answer asks for nothing");
+        assert_eq!(request.subtree(), Some(target.subtree()), "a response is not an asynchronous request");
     }
 }

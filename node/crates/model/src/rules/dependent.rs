@@ -1,9 +1,9 @@
 //! Dependents: shards with subscriptions that must be checked when a resource of another shard changes
 //! (docs/standard/procedures.md 8.5).
 //!
-//! The resource is the accessRight that governs what the subscriptions watch, or a group or SCL that it names as holder. Its
-//! shard keeps a queue in the outbox for each dependent. The queue's counter records the dependent; an entry waits until the
-//! dependent has checked its subscriptions.
+//! The resource is the accessRight that governs the subscribed-to resources, or a group or SCL that the accessRight
+//! names as a holder. The resource's shard keeps an outbox queue for each dependent shard. The queue's counter
+//! registers the dependent; an entry stays queued until the dependent has rechecked its subscriptions.
 
 use crate::{Path, path::ShardId};
 
@@ -15,14 +15,14 @@ const DEPENDENTS: &str = "dependents/";
 pub struct Dependent {
     /// The accessRight, or a holder that it names.
     pub resource: Path,
-    /// The accessRight that governs what the subscriptions watch.
+    /// The accessRight that governs the subscribed-to resources.
     pub right: Path,
     /// The shard that has the subscriptions.
     pub shard: ShardId,
 }
 
 impl Dependent {
-    /// Returns its queue, which belongs to the subtree of the resource.
+    /// Returns the dependent's queue, which belongs to the resource's subtree.
     pub fn queue(&self) -> Path {
         let shard = format!("{:x}", self.shard.0);
         let right = self.right.segments().iter().cloned();
@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_queue_names_its_dependent_and_no_resource_can_stand_there() {
+    fn a_queue_path_identifies_its_dependent_and_cannot_be_a_resource() {
         let resource = Path::parse("groups/g").unwrap();
         let right = Path::parse("applications/a/accessRights/r").unwrap();
         let dependent = Dependent { resource, right, shard: ShardId(300) };

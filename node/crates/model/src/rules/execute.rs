@@ -10,7 +10,7 @@ use crate::{
     value::Struct,
 };
 
-/// Argument of a command that an action has begun: the address of the action.
+/// Name of the argument that holds the action's address, in a command that an action started.
 pub const ACTION: &str = "action";
 
 /// Returns true if EXECUTE exists on an attribute.
@@ -36,7 +36,7 @@ pub fn action_status(of: ResourceType) -> Option<&'static AttributeDef> {
     of.def().attributes.iter().find(|attribute| attribute.field.shape == Shape::Struct("ActionStatus"))
 }
 
-/// Returns a resource that reports an action, with the end of this one; `None` if it reports another one by now.
+/// Returns the reporting resource with the final status of `action`; `None` if it now reports a different action.
 pub fn action_ended(reporting: &Representation, action: &str, is_success: bool) -> Option<Representation> {
     let status = action_status(reporting.resource_type)?.field.name;
     let Some(Value::Struct(known)) = reporting.get(status) else {

@@ -47,14 +47,14 @@ impl FilterCriteria {
         }
     }
 
-    /// Returns the decoded segments of attributeAccessor; none if the whole resource is asked for.
+    /// Returns the decoded segments of attributeAccessor; empty if the whole resource is requested.
     ///
     /// # Errors
     /// BAD_REQUEST naming attributeAccessor.
     pub fn accessor(&self) -> Result<Vec<String>, Refusal> {
         let text = self.attribute_accessor.as_deref().unwrap_or_default().trim_matches('/');
         let path = Path::parse(text);
-        let malformed = || Refusal::attribute("attributeAccessor", "is no path below a resource");
+        let malformed = || Refusal::attribute("attributeAccessor", "is not a valid path relative to the resource");
         path.map(|path| path.segments().to_vec()).ok_or_else(malformed)
     }
 

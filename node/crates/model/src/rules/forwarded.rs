@@ -1,12 +1,12 @@
 //! Instances that a subscription forwards to another container (docs/decisions/0088).
 //!
-//! The standard has no attribute for the times of an instance's readings, and the content does not always determine them.
-//! A notify to a container therefore carries them in a searchString, which any SCL accepts. The receiving leader replaces
-//! that searchString with marks in its log entry.
+//! The standard has no attribute for the times of an instance's readings, and the content does not always determine
+//! them. A notification to a container therefore carries them in a searchString, which any SCL accepts. The receiving
+//! leader replaces that searchString with marker attributes in its log entry.
 
 use crate::{Representation, ResourceType, Timestamp, Value, readings::MeasuredSpan, record::Instance};
 
-/// Start of the searchString; the times of the first and the last reading follow as an ISO 8601 interval.
+/// Prefix of the searchString; the times of the first and last readings follow as an ISO 8601 interval.
 const LABEL: &str = "measured:";
 
 const FORWARDED: &str = "forwarded";

@@ -1,7 +1,7 @@
 //! Groups (docs/standard/procedures.md 9): the meaning of a membersContent address, the paths allowed after it, and the
 //! members that a group keeps.
 //!
-//! This module does no look-ups: the node's front desk looks at the resource of each member and passes the results as
+//! This module does no lookups: the node's router fetches each member's resource and passes the results as
 //! [`MemberCheck`]s.
 
 pub use crate::renamed::group::*;
@@ -32,15 +32,15 @@ pub fn members(group: &Representation) -> &[String] {
     }
 }
 
-/// Checks that the members' type can have the path requested by `membersContent/<suffix>`. Mixed groups allow every
-/// path, and so do types whose children the tables do not fully list (an application's aPoCPaths, an scl's remote tree,
-/// management objects): their members answer for themselves.
+/// Checks that the member type can have the path requested by `membersContent/<suffix>`. Mixed groups allow every path,
+/// and so do types whose children the tables do not fully list (an application's aPoCPaths, an scl's remote tree,
+/// management objects). In those cases, each member validates the path itself.
 pub fn check_suffix(group: &Representation, suffix: &[String]) -> Result<(), Refusal> {
     let Some(member_type) = group.text("memberType").and_then(resource_type) else { return Ok(()) };
     if may_follow(member_type, suffix) {
         return Ok(());
     }
-    let why = format_args!("no {} has {}", member_type.name(), suffix.join("/"));
+    let why = format_args!("members of type {} have no child or attribute {}", member_type.name(), suffix.join("/"));
     Err(Refusal::attribute(MEMBERS_CONTENT, why))
 }
 
@@ -77,8 +77,8 @@ fn resource_type(member_type: &str) -> Option<ResourceType> {
     })
 }
 
-/// Returns the id of a member's part of a fan-out. It is the same whenever the fan-out is repeated, under any leader,
-/// so that no member carries it out twice. The parts of a request without id have none either.
+/// Returns the request id of a member's subrequest in a fan-out. The id is stable across retries and leaders, so no
+/// member executes the subrequest twice. If the request has no id, neither do its subrequests.
 pub fn part_id(whole: RequestId, group: &Path, member: &str) -> RequestId {
     if whole.session == 0 {
         return RequestId::default();
@@ -93,7 +93,7 @@ pub fn part_id(whole: RequestId, group: &Path, member: &str) -> RequestId {
     RequestId { session: session.digest().max(1), sequence: sequence.max(1), acked_below: 0 }
 }
 
-/// Returns the list without repetitions, in its order, with the first spelling of each member.
+/// Removes duplicate members, keeping the order and the first spelling of each.
 ///
 /// # Errors
 /// A member is not an address, or is the group itself.
@@ -119,34 +119,34 @@ pub fn distinct(scl: &Scl, group: Option<&Path>, members: &[String]) -> Result<V
     Ok(distinct)
 }
 
-/// Refuses more members than maxNrOfMembers allows. A negative value means no limit.
+/// Rejects more members than maxNrOfMembers allows. A negative value means no limit.
 pub fn check_count(members: usize, max: Option<i64>) -> Result<(), Refusal> {
     match max.map(usize::try_from) {
         Some(Ok(max)) if members > max => {
-            let info = format!("members: {members}, maxNrOfMembers allows {max}");
+            let info = format!("members: the group would have {members} members, but maxNrOfMembers is {max}");
             Err(Refusal::new(StatusCode::Forbidden, info))
         }
         _ => Ok(()),
     }
 }
 
-/// The result of looking at a member's address.
+/// The result of looking up a member's address.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum MemberCheck {
     /// A resource of this type.
     Is(ResourceType),
     /// An existing target without a resource type of its own (a group's membersContent, contentInstances).
     Exists,
-    /// There is nothing.
+    /// The target does not exist.
     Missing,
-    /// Another SCL did not answer.
+    /// The member's SCL did not respond.
     Unknown,
 }
 
 /// A group's new members after the check, with the attributes that only the SCL writes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct VerifiedMembers {
-    /// In the order in which they were sent, without repetitions.
+    /// The members in the order in which they were sent, without duplicates.
     pub members: Vec<String>,
     /// MIXED, if consistencyStrategy changed the group's type.
     pub member_type: Option<String>,
@@ -223,7 +223,7 @@ pub(crate) fn add(scl: &Scl, group: &mut Representation, member: &str) -> Result
     let canonical_member = canonical(scl, member);
     let mut listed = members(group).to_vec();
     if listed.iter().any(|listed_member| canonical(scl, listed_member) == canonical_member) {
-        let info = format!("members: {member} is there already");
+        let info = format!("members: {member} is already a member");
         return Err(Refusal::new(StatusCode::Conflict, info));
     }
     check_count(listed.len() + 1, group.long("maxNrOfMembers"))?;

@@ -1,8 +1,8 @@
-//! Places at which resources may be created (tree.csv). Used by the leader's checks and by `apply`.
+//! Where resources may be created (tree.csv). Used by the leader's validation and by `apply`.
 
 use crate::{Refusal, ResourceType, StatusCode};
 
-/// The place of a new resource.
+/// The location of a new resource.
 #[derive(Clone, Copy, Debug)]
 pub struct Place<'a> {
     /// The type above the holder; its row in tree.csv narrows the types that a collection may hold.
@@ -16,7 +16,7 @@ pub struct Place<'a> {
 /// Checks that a resource of this type may be created there.
 ///
 /// # Errors
-/// BAD_REQUEST naming the type, or FORBIDDEN for a place that the tree has but the standard forbids.
+/// BAD_REQUEST naming the type, or FORBIDDEN for a location that exists in the tree but that the standard forbids.
 pub fn holds(place: Place<'_>, member: ResourceType) -> Result<(), Refusal> {
     if fixed_name(place.holder, member).is_some() {
         return Ok(());
@@ -32,10 +32,10 @@ pub fn holds(place: Place<'_>, member: ResourceType) -> Result<(), Refusal> {
         // An scl announces its applications; registering one there would be a registration over mId (TS 102 921
         // 10.8.2).
         (ResourceType::Applications, ResourceType::Application) => {
-            "registers with its own SCL; here it can only be announced"
+            "must register with its own SCL; it can only be announced here"
         }
         (ResourceType::Containers | ResourceType::Subcontainers, ResourceType::LocationContainer) => {
-            "stands in the containers of an application only"
+            "can only be created in an application's containers"
         }
         _ => {
             let why = format_args!("cannot be created in {}", place.holder.name());

@@ -22,7 +22,7 @@ use std::collections::BTreeSet;
 
 /// Returns true if discovery reports resources of this type.
 pub fn is_indexed(resource_type: ResourceType) -> bool {
-    // Searches begin at sclBase, which exists even if it is not stored.
+    // Searches start at sclBase, which exists even if it is not stored.
     let stored = !matches!(
         resource_type,
         ResourceType::SclBase | ResourceType::Discovery | ResourceType::ContentInstance

@@ -1,8 +1,8 @@
-//! The index of links: which SCL is registered with which `link`, whatever shard has it. So a registration, and a request for
-//! a resource of another SCL, ask one shard instead of all.
+//! The link index: maps each `link` to the SCL that is registered with it, in any shard. A registration, or a request
+//! for another SCL's resource, therefore queries one shard instead of all.
 //!
-//! The links of one host are together, because only they can be above or below each other. An SCL is entered before it is
-//! registered, and stays when it has left, so an entry only says which scl to look at.
+//! The links of one host are stored together, because only they can overlap. An entry is added before the SCL registers
+//! and remains after it deregisters, so an entry is only a hint at which scl to check.
 
 use crate::{
     Path, TreeView,
@@ -13,7 +13,7 @@ use crate::{
 };
 use std::ops::ControlFlow;
 
-/// Returns the place of the entries for a link and for those above and below it. No resource can have this name.
+/// Returns the path that holds the entries for a link and all overlapping links. No resource can have this name.
 pub fn place(link: &str) -> Path {
     let link = normal(link);
     let origin = prefixes(&link).last().unwrap_or_default();

@@ -1,7 +1,8 @@
-//! The same tree in the words of oneM2M (docs/standard/onem2m/resources.md 2; docs/decisions/0077 and 0080).
+//! The oneM2M view of the same tree (docs/standard/onem2m/resources.md 2; docs/decisions/0077 and 0080).
 //!
-//! A resource that both standards know is stored once, under the names of ETSI M2M. What only oneM2M knows of it is stored
-//! beside them, as *extras*. No answer to an ETSI client has them: it is built from the attributes in ETSI's tables.
+//! A resource that exists in both standards is stored once, under its ETSI M2M names. Its oneM2M-only attributes
+//! (*extras*) are stored in the same record. Responses to ETSI clients never include them, because those are built from
+//! the attributes in the ETSI tables.
 
 pub mod address;
 pub mod claim;

@@ -1,9 +1,9 @@
-//! The outbox: messages that a subtree has promised to the outside and not yet delivered.
+//! The outbox: a subtree's outgoing messages that are committed but not yet delivered.
 //!
-//! `apply` adds an entry in the same write set as the change that caused it, so a notification exists exactly if its
-//! cause is committed. Sequence numbers are dense within a queue and never reused, not even by a new queue at the same
-//! path. Entries are removed only by `Acknowledge`, or when a subscription ends without a final notify. An entry that
-//! is not the head may be replaced by a newer one that includes its information.
+//! `apply` adds an entry in the same write set as the change that caused it, so a notification exists if and only if
+//! its cause is committed. Sequence numbers are dense within a queue and never reused, not even by a new queue at the
+//! same path. Entries are removed only by `Acknowledge`, or when a subscription ends without a final notification. An
+//! entry that is not the head may be replaced by a newer one that includes its information.
 
 pub use crate::record::{Message, Notification, OutboxEntry};
 
@@ -18,21 +18,20 @@ use crate::{
 };
 use xxhash_rust::xxh3::Xxh3;
 
-/// Maximum number of entries of a queue. A subscription that exceeds this ends, and one last entry says so.
+/// Maximum number of entries in a queue. A subscription that exceeds it is terminated with a final notification.
 pub const ENTRIES_MAX: u64 = 10_000;
-/// Number of waiting notifies above which a newer state replaces the previous one.
+/// Number of queued notifications above which a newer state replaces the previous one.
 pub const STATES_MAX: u64 = 64;
-/// Number of waiting notifies above which instances are queued by reference instead of being copied.
+/// Number of queued notifications above which instances are queued by reference instead of being copied.
 pub const COPIES_MAX: u64 = 1_000;
-/// Maximum number of instances in one notify.
+/// Maximum number of instances in one notification.
 pub const NOTIFY_INSTANCES_MAX: usize = 100;
-/// Longest chain of notifies that cause each other, each stored at a contact inside this SCL that has subscriptions
-/// itself. Beyond it the contact refuses the notify and the subscription ends, so that containers that notify each
-/// other in a ring fall silent.
+/// Maximum length of a chain of notifications, each stored at a local contact that has subscriptions itself. Beyond it,
+/// the contact rejects the notification and the subscription ends, which breaks loops between containers.
 pub const HOPS_MAX: u32 = 16;
-/// Number of waiting entries above which notifies are no longer held back.
+/// Number of queued entries at which notifications are no longer delayed.
 pub const HELD_MAX: usize = 64;
-/// Maximum number of octets of content in one notify, unless a single instance is larger.
+/// Maximum bytes of content in one notification, unless a single instance is larger.
 pub const NOTIFY_BYTES_MAX: u64 = 1 << 20;
 
 impl Notification {
@@ -100,7 +99,7 @@ impl From<Body> for Notification {
     }
 }
 
-/// The content of one notify to a subscriber.
+/// The content of one notification to a subscriber.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Notify {
     /// The URI to notify.
@@ -109,27 +108,27 @@ pub struct Notify {
     pub creator: Option<String>,
     /// Media type of the representation.
     pub media: NotifyMedia,
-    /// Length of the chain of notifies that led to this one.
+    /// Length of the chain of notifications that led to this one.
     pub hops: u32,
     /// STATUS_OK, or the reason for the end of the subscription.
     pub status: StatusCode,
-    /// The subscribed-to resource or an attribute of it. Empty with noRepresentation and in a last notify, which
-    /// carries an errorInfo.
+    /// The subscribed-to resource or one of its attributes. Empty with noRepresentation and in a final notification,
+    /// which carries an errorInfo.
     pub body: Body,
-    /// Notifies of a group's members. If there are any, a notifyCollection of them is sent and nothing else.
+    /// Notifications from a group's members. If there are any, they are sent as a notifyCollection, with nothing else.
     pub collection: Vec<Struct>,
-    /// In a last notify: errorInfo/additionalInfo.
+    /// In a final notification: errorInfo/additionalInfo.
     pub info: String,
-    /// In a last notify: the timeoutReason that replaces the errorInfo.
+    /// In a final notification: the timeoutReason that replaces the errorInfo.
     pub timeout_reason: Option<String>,
-    /// The last entry that the notify covers, to be acknowledged after delivery.
+    /// The last entry that the notification covers, to be acknowledged after delivery.
     pub up_to: u64,
 }
 
-/// Creates the notify for the head of a queue, given its entries in order. Consecutive new instances are combined into
-/// one contentInstances, whose counters describe the instances carried, and consecutive notifies of a group's members
-/// into one notifyCollection, within `NOTIFY_INSTANCES_MAX` and `NOTIFY_BYTES_MAX`. `None`: the queue is empty, or its
-/// head is not a notify.
+/// Builds the notification for the head of a queue, given its entries in order. Consecutive new instances are combined
+/// into one contentInstances, whose counters describe the included instances, and consecutive notifications from a
+/// group's members into one notifyCollection, within `NOTIFY_INSTANCES_MAX` and `NOTIFY_BYTES_MAX`. Returns `None` if
+/// the queue is empty or its head is not a notification.
 pub fn next_notify(scl: &Scl, entries: &[OutboxEntry]) -> Option<Notify> {
     let head = entries.first()?;
     let Message::Notify { contact, creator, media, hops, notification } = &head.message else { return None };
@@ -150,7 +149,7 @@ pub fn next_notify(scl: &Scl, entries: &[OutboxEntry]) -> Option<Notify> {
         Notification::Attribute { name, value } => {
             notify.body = Body::Attribute { name: name.clone(), value: value.clone() };
         }
-        // References that are still unresolved have nothing to show: the notify only says that there was a change.
+        // Unresolved references have no content, so the notification only reports that something changed.
         Notification::Bare
         | Notification::Collection
         | Notification::Stored { .. }
@@ -209,8 +208,8 @@ pub(crate) fn due(notification: &Notification, tolerance: Option<Timestamp>) -> 
     of_instance.into_iter().chain(tolerance).min()
 }
 
-/// Returns the time until which all waiting entries may be held back: the earliest of their deadlines. `None` if an
-/// entry may not wait, or if there is enough for a notify. `tolerance` is the subscription's delayTolerance.
+/// Returns the time until which all queued entries may be delayed: the earliest of their deadlines. Returns `None` if
+/// an entry may not wait, or if the entries fill a notification. `tolerance` is the subscription's delayTolerance.
 pub fn held_until(entries: &[OutboxEntry], tolerance: Option<Timestamp>) -> Option<Timestamp> {
     let mut until = None;
     let mut octets = 0_u64;
@@ -228,8 +227,8 @@ pub fn held_until(entries: &[OutboxEntry], tolerance: Option<Timestamp>) -> Opti
     until.filter(|_| !is_full)
 }
 
-/// Returns true if there is nothing to deliver, because the instances that the entry refers to are gone
-/// (`query::told`).
+/// Returns true if there is nothing to deliver, because the instances that the entry refers to were deleted
+/// (`query::resolve_references`).
 pub fn is_void(entry: &OutboxEntry) -> bool {
     matches!(&entry.message,
         Message::Notify { notification: Notification::Stored { sequences, .. }, .. } if sequences.is_empty())
@@ -244,8 +243,8 @@ fn of_instances(scl: &Scl, container: &Path, together: &[Instance], with_content
     representation
 }
 
-/// Returns the id of a delivery to a contact inside the SCL. It is the same for every attempt under any leader, so that
-/// the notify is applied once. `head` is the first waiting entry: answers before it are not needed any more.
+/// Returns the request id of a delivery to a local contact. The id is stable across retries and leaders, so the
+/// notification is applied once. `head` is the first queued entry; responses to earlier entries are no longer needed.
 pub fn delivery_id(queue: &Path, head: u64, up_to: u64) -> RequestId {
     let mut session = Xxh3::new();
     session.update(b"notify");
@@ -264,7 +263,7 @@ fn instance_to<'a>(entry: &'a OutboxEntry, to: &str, with_content: bool) -> Opti
     }
 }
 
-/// Builds a notifyCollection from these notifies.
+/// Builds a notifyCollection from these notifications.
 pub fn notify_collection(notifies: Vec<Struct>) -> Struct {
     let fields = notifies.into_iter().map(|notify| ("notify", Value::Struct(notify))).collect();
     Struct { name: "NotifyCollection", fields }
@@ -286,10 +285,10 @@ fn why_ended(status: StatusCode) -> &'static str {
         StatusCode::Deleted => "the subscribed-to resource was deleted",
         StatusCode::Expired => "the subscription expired",
         StatusCode::PermissionDenied => "the subscriber may no longer read the subscribed-to resource",
-        StatusCode::NotFound => "attributeAccessor names nothing",
-        StatusCode::ServiceUnavailable => "too many notifies were waiting",
-        StatusCode::Forbidden => "contact: it answered each notify with 401, 403 or 404 for too long",
-        StatusCode::GatewayTimeout => "contact: no notify could be delivered for too long",
+        StatusCode::NotFound => "attributeAccessor does not match any attribute",
+        StatusCode::ServiceUnavailable => "too many notifications were queued",
+        StatusCode::Forbidden => "contact: rejected every notification with 401, 403 or 404 for too long",
+        StatusCode::GatewayTimeout => "contact: notifications could not be delivered for too long",
         _ => "the subscription ended",
     }
 }

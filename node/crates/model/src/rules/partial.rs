@@ -1,10 +1,11 @@
 //! Partial addressing below an attribute (TS 102 921 10.39, docs/standard/procedures.md 6): selecting and editing parts
 //! of it.
 //!
-//! An accessor continues from an attribute by field names (`announceTo/sclList`) and by entries of lists: an entry with
-//! a simple value is named by its value (`members/%2Fm2m%2Fx`), any other by its id, an aPoCPath by its path
-//! (`permissions/p1/permissionFlags/READ`). The tables tell which of these a segment is, so an accessor can be checked
-//! without a value. A repeated field that has other fields beside it cannot be addressed, as nothing names its entries.
+//! An accessor continues from an attribute with field names (`announceTo/sclList`) and list entries. An entry with a
+//! simple value is named by its value (`members/%2Fm2m%2Fx`), an aPoCPath by its path, and any other entry by its id
+//! (`permissions/p1/permissionFlags/READ`). The tables determine the kind of each segment, so an accessor can be
+//! validated without a value. A repeated field with sibling fields cannot be addressed, because its entries have no
+//! names.
 
 use crate::{
     Refusal, StatusCode, Value,
@@ -22,7 +23,7 @@ pub enum Part<'a> {
         /// Its value.
         value: &'a Value,
     },
-    /// A simple value in a list. The answer only confirms that it exists.
+    /// A simple value in a list. The response only confirms that it exists.
     Member,
 }
 
@@ -145,7 +146,7 @@ fn apply(field: &'static FieldDef, value: &mut Value, at: &[String], edit: &Edit
                 }
                 (Some(found), [], Edit::Remove) => {
                     if !is_entry && below.min > 0 {
-                        let why = format_args!("{} is mandatory in it", below.name);
+                        let why = format_args!("{} is mandatory and cannot be removed", below.name);
                         return Err(Refusal::attribute(field.name, why));
                     }
                     fields.fields.remove(found);
@@ -169,7 +170,7 @@ fn add(field: &'static FieldDef, value: &mut Value, added: &Value) -> Result<(),
         if is_there {
             Err(Refusal::new(
                 StatusCode::Conflict,
-                format!("{}: {} is there already", field.name, name.unwrap_or_default()),
+                format!("{}: {} already exists", field.name, name.unwrap_or_default()),
             ))
         } else {
             Ok(())
@@ -186,7 +187,7 @@ fn add(field: &'static FieldDef, value: &mut Value, added: &Value) -> Result<(),
             fields.fields.push((entry.name, added.clone()));
             Ok(())
         }
-        _ => Err(Refusal::attribute(field.name, "is no list that an entry could be added to")),
+        _ => Err(Refusal::attribute(field.name, "is not a list, so no entry can be added")),
     }
 }
 
@@ -195,7 +196,7 @@ fn only_removed(entry: &FieldDef, rest: &[String], edit: &Edit) -> Result<(), Re
     match (rest, edit) {
         ([], Edit::Remove) => Ok(()),
         ([], _) => {
-            let why = "an entry is its value: remove it and add another one";
+            let why = "a list entry cannot be updated; remove it and add a new one";
             Err(Refusal::attribute(entry.name, why))
         }
         _ => Err(Refusal::not_found()),

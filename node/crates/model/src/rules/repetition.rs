@@ -1,9 +1,10 @@
-//! Readings that are sent again: devices repeat what was not confirmed in time.
+//! Deduplicates readings, which devices resend if the acknowledgment does not arrive in time.
 //!
-//! An instance that repeats one has the same content and the same times, so it is late. Only late instances are looked up.
+//! A duplicate has the same content and times as a stored instance, so it is late. Only late instances are looked up.
 //!
-//! A batch is no repetition once a later batch has replaced one of its readings. Deciding that needs the names in the contents,
-//! so the leader does it with [`newest`] and [`overlapping`], and proposes such a batch without `once`.
+//! A batch is no longer a duplicate once a later batch has replaced one of its readings. Deciding that requires the
+//! names in the content, so the leader does it with [`newest`] and [`overlapping`], and proposes such a batch without
+//! `once`.
 
 use crate::{
     Path, Representation, ResponsePrimitive, StatusCode, Timestamp, TreeView, Value,
@@ -20,7 +21,7 @@ use std::ops::ControlFlow;
 /// Maximum number of index entries and instances that [`overlapping`] visits.
 const VISITED_MAX: usize = 10_000;
 
-/// Returns the answer to a CREATE that repeats a stored instance, if it must not be stored again.
+/// Returns the response to a CREATE that duplicates a stored instance, if it must not be stored again.
 pub fn answer<V: TreeView>(
     tree: &Tree<'_, V>,
     container: &Path,
@@ -121,7 +122,8 @@ fn overlapping_sequences<V: TreeView>(
             if visited > VISITED_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })?;
     }
-    // A later instance that is on time begins after the newest reading, so it can overlap only a span that reaches beyond that.
+    // A later on-time instance starts after the newest reading, so it can overlap only a span that extends beyond that
+    // reading.
     if original.newest_reading() < span.last {
         let range = Range::instances(container, original.sequence + 1, state.next);
         tree.view.scan(&range, false, &mut |key, record| {
@@ -185,7 +187,7 @@ fn same_late<V: TreeView>(
     Ok(None)
 }
 
-/// Returns the instance on time that may begin with these readings. Searched from the end, because most repetitions are
+/// Returns the on-time instance that may start with these readings. Searches from the end, because most duplicates are
 /// recent.
 fn on_time<V: TreeView>(
     tree: &Tree<'_, V>,

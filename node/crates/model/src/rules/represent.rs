@@ -9,8 +9,8 @@ use crate::{
     value::{NamedReference, Struct},
 };
 
-/// Represents a resource, or a collection with these members in its lists. Members are only read for a RETRIEVE and for
-/// the delivery of a notify, so that changing a collection costs the same however many members it has.
+/// Represents a resource, or a collection with these members in its lists. Members are read only for a RETRIEVE and to
+/// deliver a notification, so the cost of changing a collection does not depend on its size.
 ///
 /// A running action is left out until it ends, because the schema has no form for it (`ActionStatus` without
 /// finalStatus); [`with_running`] shows it.
@@ -36,7 +36,7 @@ pub fn with_running(
 
     let mut complete = Representation::new(stored.resource_type);
     complete.attributes.reserve(def.attributes.len());
-    // Of all collections only execInstances has an id in the schema, and it needs it as little as the others.
+    // execInstances is the only collection with an id in the schema; the id is omitted, as for the others.
     let id = stored.resource_type.id_attribute().filter(|_| def.category != Category::Collection);
     let id = id.map(|attribute| attribute.field.name);
     for attribute in def.attributes {
@@ -80,7 +80,7 @@ pub(crate) fn part(mut whole: Representation, accessor: Accessor<'_>) -> Result<
         Some(Part::Element { name, value }) => {
             Ok(Body::Attribute { name: name.to_owned(), value: value.clone() })
         }
-        // A simple entry that exists is answered with success and no body.
+        // An existing simple entry returns success without a body.
         Some(Part::Member) => Ok(Body::None),
         None => Err(Refusal::not_found()),
     }
@@ -99,7 +99,7 @@ pub fn instance(scl: &Scl, container: &Path, instance: &Instance, with_content: 
         put("delayTolerance", Value::Datetime(at));
     }
     put("searchStrings", Value::List(instance.search_strings.clone()));
-    // The schema wants at least one entry, so an empty list is left out.
+    // The schema requires at least one entry, so an empty list is omitted.
     if !instance.content_types.is_empty() {
         put("contentTypes", Value::List(instance.content_types.clone()));
     }
@@ -110,7 +110,8 @@ pub fn instance(scl: &Scl, container: &Path, instance: &Instance, with_content: 
     complete
 }
 
-/// Returns the answer to the CREATE of an instance that is stored. Who sends [readings](crate::readings) needs no content back.
+/// Returns the response to the CREATE of a stored instance. Senders of [readings](crate::readings) do not need the
+/// content back.
 pub fn stored_instance(
     scl: &Scl,
     container: &Path,
@@ -129,7 +130,7 @@ pub fn stored_instance(
 }
 
 /// Represents a container's contentInstances with these instances inline, oldest first. Counts, `latest` and `oldest`
-/// describe the given instances (docs/standard/resources.md 3.9): all of them, or those that a filter or a notify
+/// describe the given instances (docs/standard/resources.md 3.9): all of them, or those that a filter or a notification
 /// selects.
 pub fn instances<'a>(
     scl: &Scl,
@@ -201,8 +202,8 @@ pub fn listed_type(attribute: &AttributeDef) -> Option<ResourceType> {
     ResourceType::from_name(attribute.field.name.strip_suffix("Collection")?)
 }
 
-/// Returns the lists in an answer, in the order of the tables, as attribute and type of its entries. `accessor` is the
-/// selected attribute and the segments below it, if only a part is requested.
+/// Returns the lists in a response, in table order, as attribute name and entry type. `accessor` is the selected
+/// attribute and the segments below it, if only a part is requested.
 pub fn lists(of: ResourceType, accessor: Option<(&str, &[String])>) -> Vec<(&'static str, ResourceType)> {
     let all = of.def().attributes.iter();
     let all = all.filter_map(|attribute| Some((attribute.field.name, listed_type(attribute)?)));

@@ -1,13 +1,13 @@
 //! Routing to resources of other SCLs: finds the registered scl that a URI belongs to, and the URI at which to reach it
 //! (docs/standard/procedures.md 13, 15.1).
 //!
-//! An scl is found by its `link`, its `pocs` and the contactURI of its m2mPocs. All of these are terms of the index in
-//! their normal form, so the cost of a search depends on the length of the URI, not on the number of registered SCLs.
+//! An scl is found by its `link`, its `pocs` and the contactURI of its m2mPocs. All of these are indexed in normalized
+//! form, so the cost of a search depends on the length of the URI, not on the number of registered SCLs.
 //!
-//! Invariant: a later registration takes nothing over. A link equal to, below or above that of another SCL is refused
-//! before the command is logged (`validate::registration`). If two shards accept such links at the same moment, the scl
-//! that was created first gets the resources and the rights; if both are equally old, the first by name. A link has
-//! priority over every point of contact.
+//! Invariant: a later registration cannot take over an address. A link equal to, below or above another SCL's link is
+//! rejected before the command is logged (`validate::registration`). If two shards accept such links concurrently, the
+//! scl that was created first gets the resources and the permissions; ties are broken by name. A link has priority over
+//! every point of contact.
 
 pub use crate::renamed::route::*;
 
@@ -41,7 +41,7 @@ pub struct Route {
 pub struct Claim {
     /// True if the `link` matches, false if only a point of contact does.
     pub by_link: bool,
-    /// Number of octets of the URI that the address covers.
+    /// Length in bytes of the URI prefix that the address matches.
     pub matched: u64,
     /// Creation time of the scl.
     pub since: Timestamp,
@@ -70,7 +70,7 @@ impl PartialOrd for Claim {
 pub struct NextHop {
     /// An absolute URI at the point of contact, or the URI of the resource itself if a channel is used.
     pub uri: String,
-    /// The communicationChannel that carries the request if the SCL polls and cannot be called.
+    /// The communicationChannel that carries the request if the SCL polls and accepts no connections.
     pub channel: Option<Path>,
     /// The authority that the resource belongs to.
     pub host: String,
@@ -98,7 +98,7 @@ pub(crate) fn index(representation: &Representation, mut put: impl FnMut(Term<'_
     }
 }
 
-/// Returns the id of the SCL that `uri` begins with, if it is a path. Only the shard of that scl knows the route.
+/// Returns the SCL id with which `uri` starts, if `uri` is a path. Only that scl's shard knows the route.
 pub fn id(uri: &str) -> Option<String> {
     parse_path(uri)?.segments().first().cloned()
 }
@@ -107,8 +107,8 @@ fn parse_path(uri: &str) -> Option<Path> {
     Path::parse(uri).filter(|_| uri.starts_with('/'))
 }
 
-/// Returns the route to `uri`: an absolute URI without a query, or a path that begins with the id of an SCL in this
-/// shard. `None`: it belongs to no scl of this shard.
+/// Returns the route to `uri`: an absolute URI without a query, or a path that starts with the id of an SCL in this
+/// shard. Returns `None` if the URI belongs to no scl in this shard.
 pub fn find<V: TreeView>(tree: &Tree<'_, V>, uri: &str) -> Result<Option<Route>, V::Error> {
     if let Some(path) = parse_path(uri) {
         let Some((id, below)) = path.segments().split_first() else { return Ok(None) };
@@ -138,11 +138,12 @@ pub fn find<V: TreeView>(tree: &Tree<'_, V>, uri: &str) -> Result<Option<Route>,
     Ok(next(tree, &scl, &uri)?.map(|next| Route { claim, next }))
 }
 
-/// [`Claim::matched`] of a route by way of another SCL: less than any address covers.
+/// [`Claim::matched`] of a default route through another SCL: shorter than any address match.
 pub const MATCHED_BY_WAY_OF: u64 = 1;
 
-/// Returns the route to `uri` over a registered scl that does not own it: a GSCL leaves all URIs that it cannot resolve
-/// to its NSCL (docs/standard/procedures.md 13, 6). `None` if that scl is not registered. Any other claim has priority.
+/// Returns the default route to `uri` through a registered scl that does not own it: a GSCL forwards all URIs that it
+/// cannot resolve to its NSCL (docs/standard/procedures.md 13, 6). `None` if that scl is not registered. Any other
+/// claim has priority.
 pub fn by_way_of<V: TreeView>(tree: &Tree<'_, V>, scl: &str, uri: &str) -> Result<Option<Route>, V::Error> {
     let path = scl_path(scl);
     let Some(link) = link(tree, &path)? else { return Ok(None) };
@@ -156,8 +157,8 @@ pub fn by_way_of<V: TreeView>(tree: &Tree<'_, V>, scl: &str, uri: &str) -> Resul
     Ok(Some(Route { claim, next }))
 }
 
-/// Returns the target of a route at the other points of contact of its SCL, for when no connection to the next hop can be
-/// established: the online m2mPocs, then the `pocs` that no m2mPoc reports as offline.
+/// Returns the fallback URIs for a route whose next hop is unreachable: the target at the SCL's other online m2mPocs,
+/// then at the `pocs` that no m2mPoc reports as offline.
 pub fn alternatives<V: TreeView>(tree: &Tree<'_, V>, route: &Route) -> Result<Vec<String>, V::Error> {
     let scl = scl_path(&route.claim.scl);
     let called = route.next.as_ref().filter(|next| next.channel.is_none());
@@ -215,11 +216,11 @@ pub fn is_at_or_below(uri: &str, above: &str) -> bool {
     uri.strip_prefix(above).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
-/// Returns the id of the SCL that was created first among those with the same `link`; the resources and rights of the
-/// link belong to it. `look_up` returns the scl at a path, in any shard; it is not called for a single SCL.
+/// Returns the id of the oldest SCL among those with the same `link`, which owns the link's resources and permissions.
+/// `look_up` returns the scl at a path, in any shard; it is not called for a single SCL.
 ///
 /// # Errors
-/// Those of `look_up`.
+/// Propagates errors from `look_up`.
 pub fn first<E>(
     scls: &[NamedReference],
     mut look_up: impl FnMut(&Path) -> Result<Option<Arc<Representation>>, E>,
@@ -238,7 +239,7 @@ pub fn first<E>(
     Ok(first.map(|(_, id)| id.clone()))
 }
 
-/// Returns the scls that have a term, or have a resource below them that does.
+/// Returns the scls that are indexed under a term, directly or through a resource below them.
 fn scls<V: TreeView>(tree: &Tree<'_, V>, term: Term<'_>, max: usize) -> Result<Vec<Path>, V::Error> {
     let mut scls = Vec::new();
     let mut corrupt = None;
@@ -357,7 +358,7 @@ pub(crate) fn contact(poc: &Representation) -> Option<&str> {
     info.text("contactURI")
 }
 
-/// Returns true for a channel of this SCL: its owner polls and cannot be called.
+/// Returns true for a local channel, whose owner polls and accepts no connections.
 fn is_polled<V: TreeView>(tree: &Tree<'_, V>, uri: &str) -> bool {
     tree.scl.local_path(uri).is_some_and(|path| channel::contacted_at(&path).is_some())
 }
@@ -433,7 +434,7 @@ mod tests {
     }
 
     #[test]
-    fn a_contact_is_called_for_the_resources_own_host() {
+    fn a_request_goes_to_the_contact_with_the_host_of_the_resource() {
         let mut memory = Memory::default();
         scl(&mut memory, "a", &[("link", text("http://gw.example.org/m2m"))]);
         scl(&mut memory, "b", &[("link", text("HTTP://B.example.org:80/m2m/"))]);
@@ -484,7 +485,7 @@ mod tests {
     }
 
     #[test]
-    fn the_rest_of_the_world_is_behind_the_scl_that_has_it() {
+    fn unknown_uris_use_the_default_route() {
         let mut memory = Memory::default();
         scl(&mut memory, "nscl", &[("link", text("https://nscl.example.org/m2m"))]);
         let memory = indexed(memory);
@@ -504,7 +505,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_comes_later_takes_nothing_over() {
+    fn a_later_registration_cannot_take_over_an_address() {
         let created = |at: i64| ("creationTime", Value::Datetime(Timestamp(at)));
         let link = |uri: &str| ("link", text(uri));
         let mut memory = Memory::default();
@@ -536,7 +537,7 @@ mod tests {
     }
 
     #[test]
-    fn of_claims_the_first_link_wins_then_the_longest_contact() {
+    fn the_oldest_link_wins_then_the_longest_contact() {
         let claim = |by_link, matched, since, scl: &str| Claim {
             by_link,
             matched,
@@ -586,7 +587,7 @@ mod tests {
     }
 
     #[test]
-    fn an_scl_whose_contacts_are_all_away_is_unreachable_and_one_without_contacts_is_called_at_a_poc() {
+    fn an_scl_with_only_offline_contacts_is_unreachable_and_one_without_contacts_uses_a_poc() {
         let mut memory = Memory::default();
         let pocs = ("pocs", Value::List(vec!["http://10.0.0.3:80".to_owned()]));
         scl(&mut memory, "a", &[("link", text("http://a.example.org/m2m")), pocs]);

@@ -1,13 +1,13 @@
 //! Store and forward (TS 102 690 9.3.1, docs/standard/procedures.md 16): requests for other SCLs that may wait.
 //!
-//! A request for another SCL that has a correlationID is kept like every deferred request ([`crate::deferred`]), with
-//! the destination URI in place of a target ([`outward`]). It is tried until it is answered, and a last time at its
-//! deadline, whatever the policies say.
+//! A request for another SCL that has a correlationID is stored like any asynchronous request ([`crate::deferred`]),
+//! with the destination URI instead of a target ([`outward`]). It is retried until it gets a response, with a final
+//! attempt at its deadline regardless of the policies.
 //!
-//! Invariants: of the requests that one requestingEntity sends to one SCL only the first is tried
-//! ([`crate::key::Key::lane`]): the highest category first, within a category in order of acceptance. A request that
-//! has reached its deadline is tried even if others are before it. The policies are always the current ones: only the
-//! category and the deadline are stored with a request.
+//! Invariants: only the first of the requests from one requestingEntity to one SCL is attempted
+//! ([`crate::key::Key::lane`]), ordered by highest category and then by acceptance. A request that has reached its
+//! deadline is attempted even if others are ahead of it. The current policies always apply: only the category and the
+//! deadline are stored with a request.
 
 pub use crate::renamed::saf::*;
 
@@ -22,12 +22,12 @@ pub use policy::{Policies, Policy};
 
 use crate::{Path, Timestamp, Uri, record::QueueLimits};
 
-/// The longest delay granted, thirty days: every stored request must be forgotten at some time.
+/// The maximum delay, thirty days, so that every stored request eventually expires.
 pub const DELAY_MS_MAX: i64 = 30 * 24 * 3_600_000;
-/// The delay of a request that names none, if no policy sets one.
+/// The default delay, if neither the request nor a policy specifies one.
 pub const DELAY_MS_DEFAULT: i64 = 10 * 60_000;
-/// Time after its deadline for which a request's answer is kept for the SCL that passed it on. It allows for the last
-/// attempt and for differences between clocks.
+/// Time after a request's deadline for which its response is retained for the forwarding SCL. It allows for the final
+/// attempt and for clock skew.
 pub const REMEMBERED_MS: i64 = 60_000;
 
 const DAY_MS: i64 = 24 * 3_600_000;
@@ -63,7 +63,7 @@ pub fn outward(uri: &str) -> Path {
     Path::scl_base().child(uri)
 }
 
-/// Returns the URI in such a path: absolute, or a path that begins with the id of an SCL
+/// Returns the URI in a path from [`outward`]: absolute, or a path that starts with the id of an SCL
 /// (docs/standard/sources.md D-20).
 pub fn outward_uri(target: &Path) -> Option<&str> {
     match target.segments() {
@@ -86,7 +86,7 @@ mod tests {
     use crate::time::XsdDuration;
 
     #[test]
-    fn an_address_is_no_resource_and_comes_back() {
+    fn an_outward_uri_round_trips_and_cannot_be_a_resource() {
         for (uri, scl) in [
             ("http://gw.example.org:8080/m2m/containers/c", "http://gw.example.org:8080"),
             ("http://gw.example.org", "http://gw.example.org"),
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tolerated_delay_ends_where_it_says_and_not_beyond_the_longest() {
+    fn a_deadline_follows_the_tolerated_delay_up_to_the_maximum() {
         let now = Timestamp::parse("2013-05-31T12:00:00Z").unwrap();
         let check = |trpdt: Trpdt, expected: &str| {
             assert_eq!(trpdt.deadline(now).to_string(), expected, "{trpdt:?}");

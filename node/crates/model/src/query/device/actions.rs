@@ -1,26 +1,26 @@
-//! Actions of ETSI's management objects, as a managed device can carry them out.
+//! Maps the actions of ETSI management objects to operations that a managed device can execute.
 
 use super::{DEVICE_INFO, changes::mgmt_objs_of, objects::full_name};
 use crate::{Path, ResourceType, TreeView, query::ParameterChange, record::Resource, tree::Tree};
 
-/// The work of a device for an action.
+/// The operation that a device must execute for an action.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum DeviceAction {
-    /// This mgmtCmd with these arguments.
+    /// Execute a mgmtCmd with these arguments.
     Command {
         /// The mgmtCmd.
         command: Path,
         /// Names and values.
         arguments: Vec<(String, String)>,
     },
-    /// A change of its parameters.
+    /// Change the device's parameters.
     Change(ParameterChange),
-    /// Nothing: why it cannot do this.
+    /// The device cannot execute the action, for this reason.
     Unable(&'static str),
 }
 
-/// Returns what the device has to do for an action, which has the address `<reporting resource>/<actions>/<action>`. None if no
-/// device is managed there.
+/// Returns the device operation for the action at `<reporting resource>/<actions>/<action>`; `None` if the action does
+/// not belong to a managed device.
 ///
 /// # Errors
 /// This replica cannot read its own state and must stop.
@@ -43,7 +43,7 @@ pub fn device_action<V: TreeView>(
         "factoryReset" => ("RESET", Vec::new()),
         "fwDownloadAndUpdate" if text("firmwareURL").is_empty() => {
             return Ok(Some(DeviceAction::Unable(
-                "firmwareURL: write the address of the new firmware first",
+                "firmwareURL: is not set; set it to the URL of the new firmware first",
             )));
         }
         "fwDownloadAndUpdate" => ("DOWNLOAD", vec![argument("url", text("firmwareURL"))]),
@@ -57,10 +57,10 @@ pub fn device_action<V: TreeView>(
             return Ok(Some(DeviceAction::Change(ParameterChange { parameters, ..Default::default() })));
         }
         name if name.starts_with("fw") => {
-            let why = "the device downloads and updates in one step: fwDownloadAndUpdate";
+            let why = "the device downloads and updates in one step; use fwDownloadAndUpdate";
             return Ok(Some(DeviceAction::Unable(why)));
         }
-        _ => return Ok(Some(DeviceAction::Unable("no managed device does this"))),
+        _ => return Ok(Some(DeviceAction::Unable("managed devices do not support this action"))),
     };
     let commands =
         tree.children(&mgmt_objs)?.into_iter().map(|resource| (resource.path, resource.representation));
@@ -68,6 +68,6 @@ pub fn device_action<V: TreeView>(
     let mgmt_cmd = commands.find(|(_, command)| command.text("cmdType") == Some(cmd_type));
     Ok(Some(match mgmt_cmd {
         Some((command, _)) => DeviceAction::Command { command, arguments },
-        None => DeviceAction::Unable("the mgmtCmd that does this was deleted"),
+        None => DeviceAction::Unable("the mgmtCmd for this action was deleted"),
     }))
 }

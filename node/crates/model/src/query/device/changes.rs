@@ -1,23 +1,23 @@
-//! Changes of a device's parameters that requests cause.
+//! Derives changes to a device's parameters from requests.
 
 use super::objects::{full_name, original, parameters};
 use crate::{Body, Method, Path, RequestPrimitive, ResourceType, TreeView, record::Resource, tree::Tree};
 
-/// A change of a device's parameters.
+/// A change to a device's parameters.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ParameterChange {
-    /// Its number; the outcome is reported with it.
+    /// The number that identifies the change when its outcome is reported.
     pub number: u64,
     /// Full names and new values.
     pub parameters: Vec<(String, String)>,
-    /// An object that the device shall delete.
+    /// An object that the device must delete.
     pub deleted: Option<String>,
-    /// True if the messages of the session are wanted with the outcome.
+    /// True if the outcome should include the session's messages.
     pub is_traced: bool,
 }
 
-/// Returns the change that a request causes in a device, without a number. None if the resource is no object of a device that
-/// this SCL manages, or stays as it is there.
+/// Returns the change that a request causes on a device, without a number. Returns `None` if the resource does not
+/// represent an object of a device that this SCL manages, or if nothing changes on the device.
 ///
 /// # Errors
 /// This replica cannot read its own state and must stop.
@@ -37,7 +37,7 @@ pub fn parameter_changes<V: TreeView>(
                 parameters(wanted.elements()).filter(|parameter| !parameters_before.contains(parameter));
             change.parameters = changed.map(|(name, value)| (full_name(original, &name), value)).collect();
         }
-        // A management object only shows its object; what was added to it is deleted with its resource.
+        // A mgmtObj only mirrors its device object. Objects added below it are deleted with their resources.
         (Method::Delete, _) if stored.representation.resource_type == ResourceType::Parameters => {
             change.deleted = Some(original.to_owned());
         }

@@ -1,4 +1,4 @@
-//! The devices that this SCL manages, and the resources that follow the accessRight of their device (decision 86).
+//! The devices that this SCL manages, and the resources that inherit their device's accessRight (decision 86).
 
 use super::{
     DEVICE_INFO,
@@ -6,19 +6,19 @@ use super::{
 };
 use crate::{Path, Representation, TreeView, onem2m::extra, record::Resource, tree::Tree};
 
-/// End of the link of an scl that stands for a device without an SCL of its own.
+/// Suffix of the link of an scl that represents a device without its own SCL.
 const PLACEHOLDER_LINK: &str = ".invalid/m2m";
 const RIGHT: &str = "accessRightID";
 
 impl<V: TreeView> Tree<'_, V> {
-    /// Returns true if a resource without an accessRightID is of a kind that gets the right of a managed device above it. Reads
-    /// nothing.
+    /// Returns true if a resource has no accessRightID and is of a kind that inherits the accessRight of a managed
+    /// device above it. Does not read the tree.
     pub fn inherits_device_right(&self, resource: &Resource) -> bool {
         self.belongs_to_device(resource) && resource.representation.get(RIGHT).is_none()
     }
 
-    /// Returns the resources of a managed device whose accessRightID repeats that of the device. Removing it changes no
-    /// permission, and makes them follow the device's next accessRight.
+    /// Returns the resources of a managed device whose accessRightID duplicates the device's. Removing the attribute
+    /// changes no permission, and makes them inherit the device's future accessRights.
     ///
     /// # Errors
     /// This replica cannot read its own state and must stop.
@@ -45,8 +45,8 @@ impl<V: TreeView> Tree<'_, V> {
         Ok(copies)
     }
 
-    /// Returns true if a resource that is created in this collection shows an existing object of a managed device and has
-    /// values, which the device's own would replace.
+    /// Returns true if a new resource in this collection mirrors an existing object of a managed device and has values
+    /// that the device's own values would overwrite.
     ///
     /// # Errors
     /// This replica cannot read its own state and must stop.

@@ -1,41 +1,42 @@
-//! Management objects that show objects of a device's own data model.
+//! Management objects that mirror objects in a device's own data model.
 //!
-//! `originalMO` names the object in the device: `Device.NAT.` of TR-069, or the node `./Vendor/ACME` of OMA DM. A resource of type
-//! parameters below such a management object is an object in the object. One without `originalMO` is a wish: the device shall
-//! add it. Once the device has been told, the attribute is there, so nobody tells it again.
+//! `originalMO` names the object on the device: `Device.NAT.` in TR-069, or the node `./Vendor/ACME` in OMA DM. A
+//! parameters resource below such a management object represents a nested object. Without `originalMO`, it requests
+//! that the device add the object. The attribute is set once the request has been sent to the device, so the request is
+//! not sent twice.
 
 use crate::{Path, Representation, ResourceType, TreeView, record::Resource, tree::Tree, value::Element};
 
 /// Data models of TR-181 and TR-098.
 const ROOTS: [&str; 2] = ["Device.", "InternetGatewayDevice."];
-/// Beginning of the nodes of OMA DM.
+/// Prefix of OMA DM node paths.
 const NODES: &str = "./";
 /// Namespace of elements in which the SCL reports faults.
 pub const REPORTS: &str = "urn:banyan:device";
 
-/// A resource that shows an object of the device.
+/// A resource that mirrors a device object.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct WantedObject {
     /// The resource.
     pub path: Path,
-    /// The object in the device: `Device.ManagementServer.` or `./Vendor/ACME`.
+    /// The object on the device: `Device.ManagementServer.` or `./Vendor/ACME`.
     pub original: String,
-    /// True if it has parameters already.
+    /// True if the resource already has parameters.
     pub is_filled: bool,
 }
 
-/// An object that the device shall add.
+/// An object that the device must add.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NewObject {
-    /// The resource that stands for it.
+    /// The resource that represents the object.
     pub path: Path,
-    /// The object of the device in which it shall be.
+    /// The parent object on the device.
     pub place: String,
     /// Names and values of its parameters.
     pub parameters: Vec<(String, String)>,
 }
 
-/// Returns the objects of a device that resources show, and those that it shall add.
+/// Returns the device objects that resources mirror, and the objects that the device must add.
 pub(super) fn of_device<V: TreeView>(
     tree: &Tree<'_, V>,
     mgmt_objs: &Path,
@@ -66,7 +67,7 @@ fn wanted_object(object: Resource) -> Option<WantedObject> {
     Some(WantedObject { path: object.path, original, is_filled })
 }
 
-/// Returns the object of the device that a resource shows.
+/// Returns the name of the device object that a resource mirrors.
 pub(super) fn original(representation: &Representation) -> Option<&str> {
     let is_generic = matches!(representation.resource_type, ResourceType::MgmtObj | ResourceType::Parameters);
     let original = representation.text("originalMO").filter(|_| is_generic)?;
@@ -74,7 +75,7 @@ pub(super) fn original(representation: &Representation) -> Option<&str> {
     (is_object || original.len() > NODES.len() && original.starts_with(NODES)).then_some(original)
 }
 
-/// Returns the full name of a parameter in an object of the device.
+/// Returns the full name of a parameter in a device object.
 pub(super) fn full_name(original: &str, name: &str) -> String {
     if original.starts_with(NODES) {
         format!("{}/{name}", original.trim_end_matches('/'))

@@ -1,4 +1,4 @@
-//! A search by the filter of oneM2M (docs/standard/onem2m/requests.md 6), over the same index.
+//! Discovery with a oneM2M filter (docs/standard/onem2m/requests.md 6), over the same index.
 
 use super::{Candidate, Stage, Step, holds_instances};
 use crate::{
@@ -17,14 +17,14 @@ use crate::{
 };
 use std::{fmt, ops::ControlFlow};
 
-/// A resource that a search has found, as the text of a [`Candidate`].
+/// A search result, which a [`Candidate`] carries as text.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Match {
-    /// The number of its type.
+    /// The oneM2M type number.
     pub number: u32,
-    /// Its path.
+    /// The resource's path.
     pub path: Path,
-    /// The name of the application at or above it, if that is not its id.
+    /// The name of the application at or above the resource, if it differs from the application's id.
     pub root_name: Option<String>,
 }
 
@@ -48,7 +48,7 @@ impl Match {
     }
 }
 
-/// Returns the ways to all candidates. Parents come before their children, and instances from old to new.
+/// Returns the stages that find all candidates. Parents come before their children, and instances oldest first.
 pub(super) fn stages<'a>(filter: &'a Filter, prefix: &Path) -> Vec<Stage<'a>> {
     let types = filter.demanded("ty");
     let is_wanted = |number: u32| types.is_none_or(|types| types.contains(&number.to_string()));
@@ -98,7 +98,8 @@ impl<V: TreeView> Step<'_, V> {
         Ok(())
     }
 
-    /// Returns true if what is so many levels below a resource has a place in oneM2M, and is near enough to the target.
+    /// Returns true if a resource `below` levels under `path` is addressable in oneM2M and within the filter's depth
+    /// limit.
     pub(super) fn is_in_reach(&self, filter: &Filter, path: &Path, below: usize) -> bool {
         let depth = |path| address::steps(path).map(|steps| steps.len());
         let levels = depth(path)
@@ -107,7 +108,7 @@ impl<V: TreeView> Step<'_, V> {
         levels.is_some_and(|levels| filter.levels_max.is_none_or(|max| levels <= max))
     }
 
-    /// Returns the sequence from which on a container has only so many instances.
+    /// Returns the sequence number of the first of a container's newest `count` instances.
     pub(super) fn first_of_newest(&self, container: &Path, count: u64, next: u64) -> Result<u64, V::Error> {
         let mut first = next;
         let mut rest = count;
@@ -122,7 +123,7 @@ impl<V: TreeView> Step<'_, V> {
         Ok(first)
     }
 
-    /// Of the instances of a container only the newest counts as a child.
+    /// Returns the parent or the children of a resource. Only the newest instance of a container counts as a child.
     fn relatives(
         &self,
         subject: Subject,

@@ -76,7 +76,7 @@ fn found(memory: &Memory, criteria: &FilterCriteria, visits: usize) -> Vec<Strin
             return uris;
         }
     }
-    panic!("no end of {criteria:?}");
+    panic!("the search did not finish: {criteria:?}");
 }
 
 /// `query` consists of `name=value` words.
@@ -113,7 +113,7 @@ const B: &str = "http://gw.example.org/m2m/applications/b";
 const I: &str = "/m2m/containers/c/contentInstances";
 
 #[test]
-fn every_search_string_must_be_there_as_it_is_written() {
+fn every_search_string_must_match_exactly() {
     check("searchString=x", &format!("{A} {AC} {B}"));
     check("searchString=x searchString=y", A);
     check("searchString=y searchString=x", A);
@@ -132,7 +132,7 @@ fn a_prefix_ends_at_a_segment() {
 }
 
 #[test]
-fn dates_are_strict_and_attributes_are_those_that_are_there() {
+fn dates_compare_strictly_and_an_accessor_needs_the_attribute() {
     check("createdAfter=2000 createdBefore=4000", C);
     check("ifModifiedSince=3000", "/m2m/scls/s");
     check("attributeAccessor=link", &format!("/m2m/scls/s {B}"));
@@ -141,7 +141,7 @@ fn dates_are_strict_and_attributes_are_those_that_are_there() {
 }
 
 #[test]
-fn instances_are_reported_when_they_are_asked_for() {
+fn instances_are_reported_only_when_requested() {
     check("searchString=w", "");
     check("searchString=w metaDataOnly=true", &format!("{I}/i1"));
     check("searchString=x sizeFrom=1", &format!("{I}/i3"));
@@ -154,7 +154,7 @@ fn instances_are_reported_when_they_are_asked_for() {
 }
 
 #[test]
-fn criteria_that_cannot_be_met_are_refused_by_name() {
+fn invalid_criteria_are_rejected_with_the_parameter_name() {
     let refused = |change: fn(&mut FilterCriteria)| {
         let mut criteria = FilterCriteria::default();
         change(&mut criteria);
@@ -163,10 +163,10 @@ fn criteria_that_cannot_be_met_are_refused_by_name() {
     };
     for size in [0, -1] {
         let criteria = FilterCriteria { max_size: Some(size), ..FilterCriteria::default() };
-        let refusal = Search::new(&scl(), &criteria).expect_err("nothing could be answered");
+        let refusal = Search::new(&scl(), &criteria).expect_err("invalid maxSize");
         assert_eq!(
-            (refusal.status, refusal.info.as_str()),
-            (StatusCode::BadRequest, "maxSize: must be above 0")
+            (refusal.status, refusal.info),
+            (StatusCode::BadRequest, format!("maxSize: must be greater than 0, got {size}"))
         );
     }
     let (status, info) = refused(|criteria| criteria.search_prefix = Some("http://other.example/m2m".into()));

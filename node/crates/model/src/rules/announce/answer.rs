@@ -1,21 +1,22 @@
-//! Interprets the answers of other SCLs to announcement requests.
+//! Interprets other SCLs' responses to announcement requests.
 
 use super::{Action, AnnouncementOutcome, LiveAnnouncement, Step};
 use crate::{Body, ResponsePrimitive, Scl, StatusCode, Uri};
 
-/// The next action after an answer.
+/// The next action after a response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Verdict {
     /// The step is finished.
     Done(AnnouncementOutcome),
-    /// The id is taken at the other SCL: RETRIEVE it to see if this announcement has it, then call [`verify`].
+    /// The id is in use at the other SCL: RETRIEVE the resource to check if it is this announcement, then call
+    /// [`verify`].
     Verify,
-    /// Try again later.
+    /// Retry later.
     Again,
 }
 
-/// Returns true for a refusal that need not be the other SCL's own: a proxy gives it while the SCL is away. An SCL gives
-/// a reason (errorInfo), an error page has none.
+/// Returns true for an error response that may come from a proxy while the other SCL is unreachable. An SCL includes a
+/// reason (errorInfo); a proxy's error page does not.
 pub fn is_doubtful(answer: &ResponsePrimitive) -> bool {
     let is_refusal = matches!(
         answer.status,
@@ -28,7 +29,7 @@ pub fn is_doubtful(answer: &ResponsePrimitive) -> bool {
     is_refusal && answer.info.is_empty()
 }
 
-/// Interprets the answer to a step's request, which was sent to the SCL whose sclBase is `link`.
+/// Interprets the response to a step's request, which was sent to the SCL whose sclBase is `link`.
 pub fn judge(step: &Step, scl: &Scl, link: &str, answer: &ResponsePrimitive) -> Verdict {
     let ok = matches!(
         answer.status,
@@ -54,15 +55,15 @@ pub fn judge(step: &Step, scl: &Scl, link: &str, answer: &ResponsePrimitive) -> 
         (Action::Update { .. } | Action::Delete { .. }, StatusCode::NotFound) => {
             Verdict::Done(AnnouncementOutcome::Gone)
         }
-        // A refused UPDATE is not repeated: the answer would be the same.
+        // A rejected UPDATE is not retried, because the response would be the same.
         (Action::Update { sent, .. }, _) => Verdict::Done(AnnouncementOutcome::Stands(sent.clone())),
         (Action::Delete { .. }, _) if ok => Verdict::Done(AnnouncementOutcome::Gone),
         (Action::Delete { .. }, _) => Verdict::Done(AnnouncementOutcome::Kept),
     }
 }
 
-/// Interprets a RETRIEVE after a CREATE got a CONFLICT: the id belongs to this announcement, created by an attempt
-/// whose answer was lost, or to another resource.
+/// Interprets the RETRIEVE that follows a CONFLICT on CREATE. The id belongs either to this announcement, created by an
+/// attempt whose response was lost, or to another resource.
 pub fn verify(step: &Step, scl: &Scl, link: &str, answer: &ResponsePrimitive) -> Verdict {
     match answer.status {
         status if is_transient(status) => Verdict::Again,
@@ -75,8 +76,8 @@ pub fn verify(step: &Step, scl: &Scl, link: &str, answer: &ResponsePrimitive) ->
     }
 }
 
-/// Returns the announcement in the answer to a RETRIEVE, if it links to the original. Its other content does not
-/// matter: an UPDATE or a DELETE follows.
+/// Returns the announcement in a RETRIEVE response, if it links to the original. Its other content does not matter,
+/// because an UPDATE or a DELETE follows.
 fn existing_announcement(
     step: &Step,
     scl: &Scl,
@@ -108,7 +109,7 @@ impl Step {
     }
 }
 
-/// Returns true for failures that may pass: of the network or the moment.
+/// Returns true for transient failures, which are worth retrying.
 fn is_transient(status: StatusCode) -> bool {
     matches!(
         status,

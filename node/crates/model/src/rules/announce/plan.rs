@@ -23,7 +23,7 @@ pub struct Step {
     pub action: Action,
     /// The collection for the announcement, below this SCL's own scl resource at the other SCL.
     pub collection: Path,
-    /// Its id there.
+    /// The announcement's id at the other SCL.
     pub id: String,
     /// The absolute address of the original.
     pub original: String,
@@ -53,7 +53,7 @@ pub enum Action {
     },
     /// RETRIEVE the announcement to see if it must be deleted: a CREATE may have been sent, its outcome is unknown.
     Find,
-    /// Wait until the application above is announced there.
+    /// Wait until the parent application is announced at that SCL.
     Wait,
 }
 
@@ -147,7 +147,7 @@ impl ParentApplication {
         at.stands.as_ref()
     }
 
-    /// Returns true if the application is to be announced at this SCL and is not yet.
+    /// Returns true if the application's announcement at this SCL is still pending.
     fn is_to_come(&self, scl: &str) -> bool {
         self.scls.iter().any(|wanted_scl| wanted_scl == scl) && self.standing(scl).is_none()
     }
@@ -217,7 +217,7 @@ mod tests {
     use crate::tables::TYPES;
 
     #[test]
-    fn every_announceable_type_has_a_place_for_its_announcements() {
+    fn every_announceable_type_has_a_collection_for_its_announcements() {
         let announceable: Vec<_> = TYPES.iter().filter(|def| def.announceable).collect();
         assert_eq!(announceable.len(), 6);
         for def in announceable {

@@ -6,7 +6,7 @@ fn texts(list: &[&str]) -> Vec<String> {
 }
 
 #[test]
-fn only_what_follows_a_name_in_groups_may_be_members_content() {
+fn members_content_is_recognized_only_below_a_group() {
     for (path, expected) in [
         ("groups/g/membersContent", true),
         ("groups/g/membersContent/contentInstances/latest", true),
@@ -96,7 +96,7 @@ fn check(member_type: &str, strategy: &str, expected: Result<(&[&str], Option<&s
 }
 
 #[test]
-fn the_strategy_says_what_becomes_of_a_member_that_does_not_fit() {
+fn the_strategy_determines_how_a_mismatched_member_is_handled() {
     check("CONTAINER", "ABANDON_MEMBER", Ok((&["c", "r"], None, false)));
     check("CONTAINER", "ABANDON_GROUP", Err("a"));
     check("CONTAINER", "MODIFY_TYPE", Ok((&["c", "a", "r"], Some("MIXED"), false)));
@@ -107,7 +107,7 @@ fn the_strategy_says_what_becomes_of_a_member_that_does_not_fit() {
 }
 
 #[test]
-fn a_limit_counts_unless_it_is_negative() {
+fn a_limit_applies_unless_it_is_negative() {
     assert!(
         check_count(3, None).is_ok() && check_count(3, Some(3)).is_ok() && check_count(3, Some(-1)).is_ok()
     );
@@ -116,7 +116,7 @@ fn a_limit_counts_unless_it_is_negative() {
 }
 
 #[test]
-fn a_part_has_the_same_id_whenever_its_whole_has() {
+fn a_subrequest_id_is_stable_across_retries() {
     let whole = RequestId { session: 7, sequence: 9, acked_below: 3 };
     let group = fixture::path("groups/g");
     let part = part_id(whole, &group, "/m2m/containers/a");
@@ -124,5 +124,5 @@ fn a_part_has_the_same_id_whenever_its_whole_has() {
     assert_ne!(part, part_id(whole, &group, "/m2m/containers/b"));
     assert_ne!(part, part_id(whole, &fixture::path("groups/h"), "/m2m/containers/a"));
     assert_ne!(part.session, part_id(RequestId { sequence: 10, ..whole }, &group, "x").session);
-    assert_eq!(part_id(RequestId::default(), &group, "x"), RequestId::default(), "no id, no promise");
+    assert_eq!(part_id(RequestId::default(), &group, "x"), RequestId::default(), "a request without an id is not deduplicated");
 }

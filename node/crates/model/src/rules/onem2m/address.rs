@@ -1,7 +1,8 @@
-//! Structured addresses (docs/standard/onem2m/requests.md 2): a name for each resource on the way, and no collections.
+//! Structured addresses (docs/standard/onem2m/requests.md 2): one name for each resource along the path, and no
+//! collections.
 //!
-//! ETSI M2M puts a child into a collection by its type, so a name is looked for in each of them, in a fixed order. A name that
-//! ETSI M2M reserves in a collection is stored with `_` before it, with which no name of oneM2M begins.
+//! ETSI M2M puts a child into a collection by its type, so a name is looked up in each collection, in a fixed order. A
+//! name that ETSI M2M reserves in a collection is stored with the prefix `_`, which cannot start a oneM2M name.
 
 use super::{extra, types::Type};
 use crate::{
@@ -13,12 +14,12 @@ use crate::{
     tree::Tree,
 };
 
-/// The reason of the refusal that tells an edge to look a name below CSEBase up again.
+/// The error text that makes an edge look up a name below CSEBase again. Edges compare this text.
 pub const UNKNOWN_NAME: &str = "no resource below CSEBase has this name";
 
 const INSTANCES: &str = "contentInstances";
 const SUBSCRIPTIONS: &str = "subscriptions";
-/// The collections that oneM2M sees, in the order in which a name is looked for. Clients rely on it.
+/// The collections that are visible to oneM2M, in lookup order. Clients rely on this order.
 const COLLECTIONS: [&str; 13] = [
     "containers",
     "subcontainers",
@@ -35,8 +36,8 @@ const COLLECTIONS: [&str; 13] = [
     "notificationChannels",
 ];
 
-/// Returns the collection and the id of each resource on the way to this one; `None` if it stands where oneM2M has no place,
-/// as a subscription to a collection does. One to contentInstances belongs to the container.
+/// Returns the collection and id of each resource along the path; `None` if oneM2M cannot address the resource, such as
+/// a subscription to a collection. A subscription to contentInstances belongs to the container.
 pub fn steps(path: &Path) -> Option<Vec<(&str, &str)>> {
     steps_of(path.segments())
 }
@@ -52,7 +53,7 @@ fn steps_of(mut rest: &[String]) -> Option<Vec<(&str, &str)>> {
                 steps.push((SUBSCRIPTIONS, id.as_str()));
                 below
             }
-            // The management objects for all SCLs belong to no resource of oneM2M.
+            // The management objects for all SCLs belong to no oneM2M resource.
             [collection, id, ..] if collection == "scls" && id == "mgmtObjs" => return None,
             [collection, id, below @ ..]
                 if COLLECTIONS.contains(&collection.as_str())
@@ -73,7 +74,7 @@ pub fn parent(path: &Path) -> Path {
     Path::from_segments(above.find(|above| steps_of(above).is_some()).unwrap_or_default().to_vec())
 }
 
-/// Returns the names on the way from CSEBase to a resource. `root_name`: see [`extra::ROOT_NAME`].
+/// Returns the names along the path from CSEBase to a resource. `root_name`: see [`extra::ROOT_NAME`].
 pub fn names<'a>(path: &'a Path, root_name: Option<&'a str>) -> Option<Vec<&'a str>> {
     let mut names: Vec<&str> =
         steps(path)?.into_iter().map(|(collection, id)| name_of(collection, id)).collect();
@@ -120,15 +121,15 @@ pub fn collection_for(parent: ResourceType, child: ResourceType) -> Option<&'sta
     COLLECTIONS.into_iter().find(holding)
 }
 
-/// A resource that an address has led to.
+/// The resource that an address resolves to.
 pub struct Place {
-    /// Its path.
+    /// The resource's path.
     pub path: Path,
-    /// Its stored attributes; `None` for an instance, which is not read on the way.
+    /// The stored attributes; `None` for an instance, which is not loaded during resolution.
     pub resource: Option<Representation>,
 }
 
-/// Returns the child of a resource that has a name.
+/// Returns the child of `parent` with this name.
 ///
 /// # Errors
 /// This replica cannot read its own state and must stop.
@@ -181,8 +182,8 @@ pub fn in_container(path: &Path) -> Option<(Path, &str)> {
     }
 }
 
-/// Turns the names of a request into its target: the resource, for a CREATE the collection, or a group's membersContent.
-/// Names behind `fopt` stay for the members.
+/// Resolves the names in a request to its target: the resource, the collection for a CREATE, or a group's
+/// membersContent. Names after `fopt` are left for the members to resolve.
 ///
 /// # Errors
 /// This replica cannot read its own state and must stop.
@@ -213,12 +214,12 @@ pub fn resolve<V: TreeView>(
         }
         place = match below(tree, &place.path, of, &name)? {
             Some(child) => child,
-            None => return Ok(Err(Refusal::new(StatusCode::NotFound, format!("there is no {name}")))),
+            None => return Ok(Err(Refusal::new(StatusCode::NotFound, format!("no resource named {name}")))),
         };
     }
     request.target = match (request.method, &mut request.body, &place.resource) {
         (Method::Create, Body::Representation(child), Some(parent)) => for_child(place.path, parent, child),
-        // ETSI M2M deletes no `latest`.
+        // ETSI M2M does not allow a DELETE of `latest`.
         (Method::Delete, _, None) => match (instance(tree, &place.path)?, place.path.parent()) {
             (Some(instance), Some(collection)) => collection.child(instance.id),
             _ => return Ok(Err(Refusal::not_found())),
@@ -245,7 +246,7 @@ fn start<V: TreeView>(tree: &Tree<'_, V>, target: &Path) -> Result<Option<Place>
     }
 }
 
-/// Like [`child`], with the virtual children of a container. Old clients call them by their long names.
+/// Like [`child`], but includes the virtual children of a container. Legacy clients use their long names.
 fn below<V: TreeView>(
     tree: &Tree<'_, V>,
     parent: &Path,
@@ -277,11 +278,13 @@ fn instance_place<V: TreeView>(tree: &Tree<'_, V>, path: Path) -> Result<Option<
     Ok(instance(tree, &path)?.map(|_| Place { path, resource: None }))
 }
 
-/// Returns the collection for a new resource, and gives that the id for its name. If it cannot stand there, returns the parent, which takes no CREATE: so the
-/// refusal comes after the check of rights.
+/// Returns the collection for a new resource, and converts the resource's name to an id. If the parent cannot have this
+/// child, returns the parent, which does not accept CREATE, so that the request is rejected only after the permission
+/// check.
 fn for_child(path: Path, parent: &Representation, child: &mut Representation) -> Path {
     let numbers = Type::of(parent).zip(Type::of(child));
-    // Other children of CSEBase have a subtree of their own and a name to claim. A group that has it as a member gives neither.
+    // Other children of CSEBase need their own subtree and a name reservation. A group fan-out to CSEBase provides
+    // neither.
     let is_root = path.segments().is_empty() && child.resource_type != ResourceType::Subscription;
     let may_stand = numbers.is_some_and(|(parent, child)| child.parents.contains(&parent.number)) && !is_root;
     let Some(collection) = collection_for(parent.resource_type, child.resource_type).filter(|_| may_stand)

@@ -1,7 +1,8 @@
-//! Names below CSEBase (docs/decisions/0080). Its children are in all shards, and the name of an application is not its id. So a
-//! create first claims the name, in the slot where an application with this id would be.
+//! Name reservations (claims) below CSEBase (docs/decisions/0080). The children of CSEBase are spread over all shards,
+//! and an application's name can differ from its id. A create therefore first reserves the name, in the slot of an
+//! application with that id.
 //!
-//! A claim never proves that its holder exists or has the name: the holder's own subtree checks that.
+//! A reservation does not guarantee that its holder exists or has the name; the holder's own subtree checks that.
 
 use crate::{
     Path, TreeView,
@@ -9,15 +10,16 @@ use crate::{
     record::{NameClaim, Record},
 };
 
-/// Milliseconds after which a claim whose holder does not exist is free. A create begins within the time of one request.
+/// Milliseconds after which a reservation expires if its holder does not exist. A create starts within one request
+/// timeout.
 pub const LAPSE_MS: i64 = 30_000;
 
-/// Returns the path whose subtree keeps the claim on a name.
+/// Returns the path whose subtree stores the reservation of a name.
 pub fn place(name: &str) -> Path {
     Path::from_segments(vec!["applications".to_owned(), name.to_owned()])
 }
 
-/// Returns the claim on a name.
+/// Returns the reservation of a name.
 ///
 /// # Errors
 /// This replica cannot read its own state and must stop.

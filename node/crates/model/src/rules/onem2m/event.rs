@@ -1,7 +1,8 @@
-//! Subscriptions of oneM2M (docs/standard/onem2m/procedures.md 4): the events that one wants, and the queues in which they wait.
+//! oneM2M subscriptions (docs/standard/onem2m/procedures.md 4): event selection and event queues.
 //!
-//! Each target has a queue of its own, so that one that is away holds up no other. The queue's name contains a slash, as no
-//! resource's does, and the time at which the subscription was created, so that a new one of the same name begins afresh.
+//! Each target has its own queue, so that an unreachable target does not block the others. A queue's name contains a
+//! slash, which resource names cannot, and depends on the subscription's creation time, so that a new subscription with
+//! the same name gets a new queue.
 
 pub use crate::record::{Event, EventKind, EventResource};
 
@@ -9,15 +10,15 @@ use super::{extra, filter::Filter, shown::ShownResource, view};
 use crate::{Path, Representation, Scl, Timestamp, Uri, outbox::OutboxEntry, record::Message};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// Number of characters of a subscription's name that the name of a queue begins with.
+/// Maximum number of characters of the subscription's name that prefix a queue's name.
 const NAME_CHARS_MAX: usize = 48;
 
-/// Returns true for a subscription that oneM2M has made.
+/// Returns true for a subscription that was created through oneM2M.
 pub fn is_subscription(resource: &Representation) -> bool {
     resource.get(extra::TARGETS).is_some()
 }
 
-/// Returns true for the path of a queue of events.
+/// Returns true for the path of an event queue.
 pub fn is_queue(path: &Path) -> bool {
     matches!(path.segments(), [.., collection, name] if collection == "subscriptions" && name.contains('/'))
 }
@@ -30,7 +31,8 @@ pub fn queue(path: &Path, subscription: &Representation, target: &str) -> Path {
     path.parent().unwrap_or_default().child(format!("{name}/{digest:016x}"))
 }
 
-/// Returns those of the targets under a name that are sent to: URLs of HTTP and CoAP, and applications. Others are only kept.
+/// Returns the deliverable targets in the attribute `name`: HTTP and CoAP URLs, and applications. Other targets are
+/// only stored.
 pub fn targets<'a>(subscription: &'a Representation, name: &str) -> impl Iterator<Item = &'a str> {
     extra::references(subscription, name)
         .iter()
@@ -46,7 +48,7 @@ pub fn is_served(target: &str) -> bool {
     target.starts_with('/') || Uri::parse(target).is_some_and(is_called)
 }
 
-/// Returns true if a subscription asks for events of this kind.
+/// Returns true if a subscription requests events of this kind.
 pub fn asks_for(subscription: &Representation, kind: EventKind) -> bool {
     subscription.long(extra::EVENTS).unwrap_or(0) >> kind.number() & 1 == 1
 }
@@ -69,7 +71,7 @@ pub fn selects(
         extra::texts(subscription, extra::CRITERIA).iter().filter_map(|criterion| criterion.split_once('='));
     let criteria = criteria.filter(|(name, _)| is_of_child || *name != "ty");
     let criteria: Vec<_> = criteria.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-    // They were checked when they were stored.
+    // The criteria were validated when they were stored.
     criteria.is_empty()
         || Filter::new(criteria)
             .ok()
@@ -85,19 +87,19 @@ pub fn terms(view: &Representation) -> Representation {
     )
 }
 
-/// The events at the head of a queue that go in one notification.
+/// The events at the head of a queue that are sent in one notification.
 pub struct Batch<'a> {
-    /// The events, without those whose resource is gone. There may be none.
+    /// The events, except those whose resource no longer exists. May be empty.
     pub events: Vec<&'a Event>,
-    /// True if the subscription wants batches.
+    /// True if the subscription requests batching.
     pub is_aggregated: bool,
     /// The time until which the batch waits for more; `None` if it is complete.
     pub open_until: Option<Timestamp>,
-    /// The last entry that it covers.
+    /// The sequence number of the last entry in the batch.
     pub up_to: u64,
 }
 
-/// Returns the next notification of a queue; `None` if its head is no event.
+/// Returns the next notification of a queue; `None` if its head is not an event.
 pub fn next_batch(entries: &[OutboxEntry]) -> Option<Batch<'_>> {
     let mut events = entries.iter().map_while(|entry| match &entry.message {
         Message::Event(event) => Some((entry, event)),

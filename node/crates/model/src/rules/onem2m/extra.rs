@@ -1,18 +1,18 @@
-//! Names of the extras that are no attributes of oneM2M either: what the server derives from these, and what a view adds. All
-//! are stored or sent, so none may change.
+//! Names of the extras that the server derives from oneM2M attributes or adds to a view. All are stored or sent, so
+//! none may change.
 
 use super::types::TYPES;
 use crate::{Representation, Value, value::NamedReference};
 
-/// The number of the type. Every resource that oneM2M has created has it.
+/// The oneM2M type number. Every resource created through oneM2M has it.
 pub const TYPE: &str = "ty";
 /// The kind of a management object.
 pub const DEFINITION: &str = "mgd";
 /// The name of an application, if that is not its id.
 pub const NAME: &str = "rn";
-/// The creator of a resource, if the default access right would not admit it otherwise.
+/// The creator of a resource, if the default accessRight would otherwise deny it access.
 pub const OWNER: &str = "owner";
-/// The token of the claim on a name below CSEBase.
+/// The token of the name reservation below CSEBase.
 pub const CLAIM: &str = "claim";
 /// The policies of a resource; accessRightID is the first.
 pub const POLICIES: &str = "acpi";
@@ -20,9 +20,9 @@ pub const POLICIES: &str = "acpi";
 pub const MEMBER_POLICIES: &str = "macp";
 /// The members of a group as the client wrote them.
 pub const MEMBERS: &str = "mid";
-/// Marks a content that is a JSON value other than a text.
+/// Marks content that is a JSON value other than a string.
 pub const IS_JSON: &str = "isJson";
-/// Of a container its state tag. Of an instance, how often its container had been updated.
+/// For a container, its state tag. For an instance, the number of times its container had been updated.
 pub const STATE_TAG: &str = "st";
 /// The time at which an instance expires.
 pub const EXPIRY: &str = "et";
@@ -34,23 +34,23 @@ pub const SELF_RULES: &str = "selfRules";
 
 /// The targets of a subscription.
 pub const TARGETS: &str = "nu";
-/// The target that learns of a subscription's end.
+/// The target that is notified when a subscription ends.
 pub const END_TARGET: &str = "su";
 /// The number of notifications after which a subscription ends.
 pub const COUNTER: &str = "exc";
 /// The event types of a subscription, a bit for each.
 pub const EVENTS: &str = "events";
-/// Its conditions on the resource of an event, each `name=value` as in a filter.
+/// A subscription's conditions on the resource of an event, each `name=value` as in a filter.
 pub const CRITERIA: &str = "criteria";
-/// The attributes of which one has to change.
+/// The attributes of which at least one must change.
 pub const WATCHED: &str = "watched";
 /// The number of notifications in a batch.
 pub const BATCH_SIZE: &str = "batchSize";
-/// Milliseconds for which a batch collects.
+/// Milliseconds for which a batch collects events.
 pub const BATCH_DELAY: &str = "batchDelay";
 /// Milliseconds between two notifications.
 pub const PAUSE: &str = "pause";
-/// Marks a subscription of a client before release 3.
+/// Marks a subscription from a legacy client (before release 3).
 pub const IS_OLD: &str = "isOld";
 
 /// In a view: the address of the resource.
@@ -60,7 +60,7 @@ pub const ROOT_NAME: &str = "rootName";
 /// In a view of an application: the address of its polling channel.
 pub const CHANNEL: &str = "channel";
 
-/// The names above that no table has, and those of the structures of rules (`policy`).
+/// The names above that are not in a table, and the names used in rule structures (`policy`).
 const NAMES: [&str; 27] = [
     TYPE,
     NAME,
@@ -102,7 +102,7 @@ pub fn of(resource: &Representation) -> impl Iterator<Item = &(&'static str, Val
     resource.attributes.iter().filter(|(name, _)| resource.resource_type.attribute(name).is_none())
 }
 
-/// Returns the references under a name; none if there are none.
+/// Returns the references in the attribute `name`; empty if it is absent.
 pub fn references<'a>(resource: &'a Representation, name: &str) -> &'a [NamedReference] {
     match resource.get(name) {
         Some(Value::References(references)) => references,
@@ -110,7 +110,7 @@ pub fn references<'a>(resource: &'a Representation, name: &str) -> &'a [NamedRef
     }
 }
 
-/// Returns the texts under a name; none if there are none.
+/// Returns the strings in the attribute `name`; empty if it is absent.
 pub fn texts<'a>(resource: &'a Representation, name: &str) -> &'a [String] {
     match resource.get(name) {
         Some(Value::List(texts)) => texts,
@@ -118,7 +118,7 @@ pub fn texts<'a>(resource: &'a Representation, name: &str) -> &'a [String] {
     }
 }
 
-/// Returns true if an attribute is there and true.
+/// Returns true if an attribute is present and true.
 pub fn is_set(resource: &Representation, name: &str) -> bool {
     resource.get(name) == Some(&Value::Bool(true))
 }

@@ -13,7 +13,8 @@ use labels::LabelTest;
 const VALUES_MAX: usize = 64;
 /// Attributes that every resource has.
 const UNIVERSAL: [&str; 5] = ["rn", "ri", "pi", "ty", "aei"];
-/// Conditions that compare: the parameter, the attribute, and whether the value is the least one or the first that is too much.
+/// Range conditions: the parameter, the attribute, and whether the value is an inclusive lower bound (true) or an
+/// exclusive upper bound (false).
 const BOUNDS: [(&str, &str, bool); 10] = [
     ("cra", "ct", true),
     ("crb", "ct", false),
@@ -26,7 +27,7 @@ const BOUNDS: [(&str, &str, bool); 10] = [
     ("sza", "cs", true),
     ("szb", "cs", false),
 ];
-/// Conditions with a name of their own on a relative.
+/// Conditions on a parent or child that have their own parameter name.
 const RELATIVES: [(&str, Subject, &str); 4] = [
     ("clbl", Subject::Child, "lbl"),
     ("chty", Subject::Child, "ty"),
@@ -43,15 +44,15 @@ pub struct Filter {
     conditions: Vec<Condition>,
     /// True if one condition is enough (`fo=2`).
     is_any: bool,
-    /// True if the right to discover is needed (`fu=1`), else that to read.
+    /// True if DISCOVER permission is required (`fu=1`); otherwise READ is required.
     pub is_discovery: bool,
-    /// `lvl`: how far below the target.
+    /// `lvl`: maximum depth below the target.
     pub levels_max: Option<usize>,
     /// `lim`
     pub results_max: Option<usize>,
-    /// Number of results to leave out: one less than `ofst`.
+    /// Number of results to skip: `ofst` minus one.
     pub skipped: usize,
-    /// `la`: only so many of the newest instances of each container are looked at.
+    /// `la`: only this many of the newest instances of each container are considered.
     pub newest: Option<u64>,
 }
 
@@ -75,7 +76,7 @@ struct Condition {
 
 #[derive(Clone, PartialEq, Debug)]
 enum Test {
-    /// One of these values, in which `*` stands for any characters. A label is compared as it is.
+    /// One of these values, in which `*` matches any characters. Labels are compared literally.
     AnyOf(Vec<String>),
     From(i64),
     Below(i64),
@@ -83,10 +84,10 @@ enum Test {
 }
 
 impl Filter {
-    /// Reads the parameters of a request; one that has several values stands several times.
+    /// Parses the parameters of a request. A parameter with several values appears once for each value.
     ///
     /// # Errors
-    /// The refusal names the parameter.
+    /// The error names the invalid parameter.
     pub fn new(parameters: Vec<(String, String)>) -> Result<Filter, Refusal> {
         if parameters.len() > VALUES_MAX {
             return Err(Refusal::attribute("fc", format_args!("more than {VALUES_MAX} conditions")));
@@ -98,12 +99,13 @@ impl Filter {
         Ok(Filter { parameters, ..filter })
     }
 
-    /// Returns the parameters that it was made of.
+    /// Returns the parameters from which the filter was built.
     pub fn parameters(&self) -> &[(String, String)] {
         &self.parameters
     }
 
-    /// Returns the values of which an attribute of every result has one; `None` if a result may have any.
+    /// Returns the values that the filter allows for an attribute in every result; `None` if the attribute is
+    /// unconstrained.
     pub fn demanded(&self, attribute: &str) -> Option<&[String]> {
         match self.demanded_test(attribute, |test| matches!(test, Test::AnyOf(_)))? {
             Test::AnyOf(values) => Some(values),
@@ -111,7 +113,7 @@ impl Filter {
         }
     }
 
-    /// Returns the earliest creation time of a result, and the first that is too late.
+    /// Returns the inclusive lower bound and the exclusive upper bound on the creation time of results.
     pub fn creation_times(&self) -> (Option<Timestamp>, Option<Timestamp>) {
         let bound = |is_it: fn(&Test) -> bool| match self.demanded_test("ct", is_it)? {
             Test::From(at) | Test::Below(at) => Some(Timestamp(*at)),
@@ -123,7 +125,7 @@ impl Filter {
     /// Returns true if a resource matches. `relatives` is called only for conditions on them.
     ///
     /// # Errors
-    /// Those of `relatives`.
+    /// Propagates errors from `relatives`.
     pub fn matches<E>(
         &self,
         resource: &ShownResource,
@@ -141,7 +143,7 @@ impl Filter {
         Ok(!self.is_any || self.conditions.is_empty())
     }
 
-    /// Returns true if a resource matches; conditions on its relatives do not hold.
+    /// Returns true if a resource matches; conditions on its relatives evaluate to false.
     pub fn matches_alone(&self, resource: &ShownResource) -> bool {
         let Ok(matches) = self.matches::<std::convert::Infallible>(resource, |_| Ok(Vec::new()));
         matches
@@ -154,19 +156,19 @@ impl Filter {
     }
 
     fn read(&mut self, name: &str, value: &str) -> Result<(), Refusal> {
-        let wrong = |expected: &str| Refusal::attribute(name, format_args!("{value} is no {expected}"));
-        let count = || value.parse::<u32>().map_err(|_| wrong("whole number"));
+        let wrong = |expected: &str| Refusal::attribute(name, format_args!("invalid value {value:?}; expected {expected}"));
+        let count = || value.parse::<u32>().map_err(|_| wrong("a non-negative integer"));
         match (name, value) {
             ("fu", "1" | "2") => self.is_discovery = value == "1",
             ("fo", "1" | "2") => self.is_any = value == "2",
-            ("fu" | "fo", _) => return Err(wrong("value of it; 1 and 2 are")),
+            ("fu" | "fo", _) => return Err(wrong("1 or 2")),
             ("lvl", _) => self.levels_max = Some(count()? as usize),
             ("lim", _) => self.results_max = Some(count()? as usize),
             ("ofst", _) => self.skipped = count()?.saturating_sub(1) as usize,
             ("la", _) => self.newest = Some(count()?.into()),
             ("lbq", _) => {
                 let test =
-                    LabelTest::parse(value).ok_or_else(|| wrong("expression such as `color EQ red`"))?;
+                    LabelTest::parse(value).ok_or_else(|| wrong("an expression such as `color EQ red`"))?;
                 self.add(Subject::Own, "lbl", Test::Labels(test));
             }
             ("cty", _) => self.add_value(Subject::Own, "cty", value),
@@ -177,7 +179,7 @@ impl Filter {
                 Some((_, attribute, is_least)) => {
                     let bound = match *attribute {
                         "st" | "cs" => count()?.into(),
-                        _ => parse_time(value).ok_or_else(|| wrong("time such as 20261223T130122"))?.0,
+                        _ => parse_time(value).ok_or_else(|| wrong("a time such as 20261223T130122"))?.0,
                     };
                     self.add(
                         Subject::Own,
@@ -214,7 +216,7 @@ impl Filter {
     }
 }
 
-/// Returns the resource and the attribute that a parameter asks for.
+/// Returns the subject and the attribute that a parameter refers to.
 fn subject_of(name: &str) -> Result<(Subject, &str), Refusal> {
     if let Some((_, subject, attribute)) = RELATIVES.iter().find(|(known, ..)| *known == name) {
         return Ok((*subject, attribute));
@@ -229,7 +231,7 @@ fn subject_of(name: &str) -> Result<(Subject, &str), Refusal> {
     if is_comparable || UNIVERSAL.contains(&attribute) {
         Ok((subject, attribute))
     } else {
-        Err(Refusal::attribute(name, "is no parameter, and no attribute that a filter can compare"))
+        Err(Refusal::attribute(name, "is not a known parameter or a filterable attribute"))
     }
 }
 
@@ -268,7 +270,7 @@ fn is_like(pattern: &str, value: &Value) -> bool {
     }
 }
 
-/// Returns true if a text fits a pattern in which `*` stands for any characters.
+/// Returns true if a text matches a pattern in which `*` matches any characters.
 pub fn fits(pattern: &str, text: &str) -> bool {
     let Some((first, others)) = pattern.split_once('*') else { return pattern == text };
     let (inner, last) = others.rsplit_once('*').unwrap_or(("", others));
@@ -278,7 +280,7 @@ pub fn fits(pattern: &str, text: &str) -> bool {
     between.and_then(rest).is_some()
 }
 
-/// Reads `20261223T130122`, with or without a fraction.
+/// Parses a time such as `20261223T130122`, with or without a fraction.
 pub fn parse_time(text: &str) -> Option<Timestamp> {
     let (date, clock) = text.split_once('T')?;
     if date.len() != 8 || clock.len() < 6 || !text.is_ascii() {

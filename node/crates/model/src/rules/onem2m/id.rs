@@ -1,7 +1,8 @@
-//! Names of resources in oneM2M. They follow from the path and never change, so nothing has to be stored or looked up.
+//! oneM2M resource identifiers. They are derived from the path and never change, so nothing has to be stored or looked
+//! up.
 //!
-//! - The AE-ID of an application is its id if that begins with `C` or `S`, has only characters that oneM2M allows and is not
-//!   the administrator's name, else `Cetsi-` and the id, escaped.
+//! - The AE-ID of an application is its id if the id starts with `C` or `S`, contains only characters that oneM2M
+//!   allows and is not the administrator's name. Otherwise it is `Cetsi-` followed by the escaped id.
 //! - The resource-ID of everything else is its path: a letter for each collection, and the names, escaped, joined by dots.
 //!   `/applications/meter/containers/power` is `a.meter.c.power`, its 31st instance `a.meter.c.power.i.1f`.
 
@@ -33,9 +34,9 @@ const COLLECTIONS: [(&str, char); 17] = [
     ("subscriptions", 'u'),
 ];
 const INSTANCES: char = 'i';
-/// Begins the AE-ID of an application whose id is none. No AE can register with such a name.
+/// Prefix of the AE-ID of an application whose id is not a valid AE-ID. No AE can register with such a name.
 const FOREIGN: &str = "Cetsi-";
-/// The originator that speaks for the operator. No application has it as AE-ID.
+/// The originator that represents the operator. No application has it as its AE-ID.
 pub const ADMINISTRATOR: &str = "CAdmin";
 
 /// The names of the CSE: `cse-in` and `/id-in`.
@@ -47,8 +48,8 @@ pub struct CseNames {
     pub id: String,
 }
 
-/// The rule of [`is_name`], for refusals.
-pub const NAME_RULE: &str = "begins with a letter or digit, and has only these and - . _";
+/// Describes the rule of [`is_name`], for error messages.
+pub const NAME_RULE: &str = "must start with a letter or digit and contain only letters, digits, `-`, `.` and `_`";
 
 /// Returns true if oneM2M allows this text as a name or an id.
 pub fn is_name(text: &str) -> bool {
@@ -65,7 +66,7 @@ pub fn ae_id(application: &str) -> String {
     if is_own { application.to_owned() } else { FOREIGN.chars().chain(escaped(application)).collect() }
 }
 
-/// Returns the id of the application with an AE-ID; `None` for texts that are none.
+/// Returns the id of the application with this AE-ID; `None` if the text is not a valid AE-ID.
 pub fn application_id(ae_id: &str) -> Option<String> {
     let application = match ae_id.strip_prefix(FOREIGN) {
         Some(foreign) => unescaped(foreign)?,
@@ -95,7 +96,7 @@ pub fn resource_id(path: &Path) -> String {
                 Some(sequence) => id.push_str(&format!("{sequence:x}")),
                 None => id.extend(std::iter::once('-').chain(escaped(segment))),
             },
-            // A letter alone stands for a collection here.
+            // A single letter would be read as a collection here.
             (None, None) if matches!(segment.as_bytes(), [b'a'..=b'z']) => {
                 id.extend(segment.bytes().flat_map(escape))
             }
@@ -106,13 +107,14 @@ pub fn resource_id(path: &Path) -> String {
     id
 }
 
-/// Returns the resource-ID of what stands at a path below sclBase; `None` if oneM2M does not see it, as a collection.
+/// Returns the resource-ID for a path below sclBase; `None` if the resource is not visible in oneM2M, such as a
+/// collection.
 pub fn of_visible(path: &Path) -> Option<String> {
     let is_virtual = matches!(address::in_container(path), Some((_, "latest" | "oldest")));
     (!is_virtual && !address::steps(path)?.is_empty()).then(|| resource_id(path))
 }
 
-/// Returns the path of a resource-ID; `None` if it is none of ours.
+/// Returns the path for a resource-ID; `None` if this server cannot have generated the id.
 pub fn path_of(resource_id: &str) -> Option<Path> {
     if resource_id.starts_with(['C', 'S']) {
         return Path::parse("applications").map(|all| application_id(resource_id).map(|id| all.child(id)))?;
@@ -143,7 +145,8 @@ pub fn path_of(resource_id: &str) -> Option<Path> {
     (is_below_collection && self::resource_id(&path) == resource_id).then_some(path)
 }
 
-/// Returns a reference of this SCL in the words of oneM2M, and any other as it is. `cse`: the resource-ID of CSEBase.
+/// Translates a local reference to its oneM2M form, and returns any other URI unchanged. `cse`: the resource-ID of
+/// CSEBase.
 pub fn reference(scl: &Scl, cse: &str, uri: &str) -> String {
     let Some(path) = scl.local_path(uri) else { return uri.to_owned() };
     let (resource, virtual_child) = match path.segments() {
@@ -171,9 +174,9 @@ pub fn originator(scl: &Scl, entity: &str) -> String {
     }
 }
 
-/// Returns the entity that an originator means; `None` if the text has no form of one. An id that is no AE-ID counts as that
-/// of an application, as it does in `From`. An absolute id is another provider's and means no entity here; callers remove
-/// their own provider first ([`without_provider`]).
+/// Returns the entity that an originator identifies; `None` if the originator is malformed. An id that is not a valid
+/// AE-ID is treated as an application id, as in `From`. An absolute id belongs to another provider and identifies no
+/// local entity; callers first remove their own provider ([`without_provider`]).
 pub fn entity(scl: &Scl, names: &CseNames, originator: &str) -> Option<Entity> {
     let application = |stem: &str| application_id(stem).unwrap_or_else(|| stem.to_owned());
     let parts: Vec<&str> = originator.split('/').collect();
@@ -182,7 +185,7 @@ pub fn entity(scl: &Scl, names: &CseNames, originator: &str) -> Option<Entity> {
         ["", cse] | ["", cse, ADMINISTRATOR] if *cse == names.id => Vec::new(),
         [stem] => vec!["applications".to_owned(), application(stem)],
         ["", cse, stem] if *cse == names.id => vec!["applications".to_owned(), application(stem)],
-        // Such an AE-ID is unique at the provider.
+        // An AE-ID that starts with `S` is unique within the provider.
         ["", stem] if stem.starts_with('S') => vec!["applications".to_owned(), application(stem)],
         ["", "", ..] => return None,
         ["", cse] => vec!["scls".to_owned(), (*cse).to_owned()],
@@ -209,13 +212,13 @@ pub fn without_provider<'a>(provider: &str, id: &'a str) -> &'a str {
     }
 }
 
-/// Returns an id or address without the provider before it, whichever that is: `//acme.example.com/id-in` is `/id-in`.
-/// The result is local only if the caller has checked the provider.
+/// Removes any provider prefix from an id or address: `//acme.example.com/id-in` becomes `/id-in`. The result is local
+/// only if the caller has checked the provider.
 pub fn within_provider(id: &str) -> &str {
     id.strip_prefix("//").and_then(|rest| Some(&rest[rest.find('/')?..])).unwrap_or(id)
 }
 
-/// Writes each octet that is no letter, digit or hyphen as `_` and two hexadecimal digits.
+/// Escapes each byte other than a letter, digit or hyphen as `_` and two hexadecimal digits.
 fn escaped(name: &str) -> impl Iterator<Item = char> {
     name.bytes().flat_map(|octet| {
         let is_plain = octet.is_ascii_alphanumeric() || octet == b'-';
@@ -309,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn an_originator_means_one_entity() {
+    fn an_originator_identifies_one_entity() {
         let scl = crate::fixture::scl();
         let names = CseNames { name: "cse-in".to_owned(), id: "id-in".to_owned() };
         for (forms, address) in [
@@ -347,7 +350,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_path_has_an_id_that_leads_back(
+        fn every_path_round_trips_through_its_id(
             collection in prop::sample::select(COLLECTIONS.map(|(name, _)| name.to_owned()).to_vec()),
             below in prop::collection::vec(
                 prop_oneof![
@@ -366,7 +369,7 @@ mod tests {
         }
 
         #[test]
-        fn no_text_is_an_id_of_two_resources(id in "(C|Cetsi-|S)?[a-zCSü._0-9-]{1,12}") {
+        fn every_valid_id_round_trips_through_its_path(id in "(C|Cetsi-|S)?[a-zCSü._0-9-]{1,12}") {
             if let Some(path) = path_of(&id) {
                 prop_assert_eq!(resource_id(&path), id);
             }

@@ -1,8 +1,8 @@
 //! The rules of an access control policy (docs/standard/onem2m/procedures.md 3).
 //!
-//! An accessRight that oneM2M has written keeps its rules, and they decide for both standards. Its `permissions` show ETSI
-//! clients those rules that they can express. While it has others, these clients cannot change it: they would drop a condition
-//! that they never saw.
+//! An accessRight written through oneM2M stores its rules, and they apply to both standards. Its `permissions` show
+//! ETSI clients the rules that ETSI M2M can express. While it has other rules, ETSI clients cannot modify it, because
+//! they would drop conditions that they cannot see.
 
 mod context;
 
@@ -23,22 +23,22 @@ use std::net::IpAddr;
 /// Flags of a permission, and their numbers in `acop`.
 pub const OPERATIONS: [(&str, i64); 5] =
     [("CREATE", 1), ("READ", 2), ("WRITE", 4), ("DELETE", 8), ("DISCOVER", 32)];
-/// The number of NOTIFY. A permission has it if it has all flags.
+/// The `acop` bit of NOTIFY. A permission grants it if the permission has all flags.
 pub const NOTIFY: i64 = 16;
 /// `acop` of all operations.
 pub const EVERYTHING: i64 = 63;
-/// The originator that stands for everybody.
+/// The originator that matches everyone.
 pub const EVERYBODY: &str = "all";
 
 /// One rule of a policy.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Rule {
-    /// `acor`: [`EVERYBODY`], ids as [`id::originator`] writes them, in which `*` stands for any characters up to a slash, and
-    /// addresses of groups.
+    /// `acor`: [`EVERYBODY`], group addresses, and ids in the format of [`id::originator`], in which `*` matches any
+    /// characters except a slash.
     pub originators: Vec<String>,
     /// `acop`
     pub operations: i64,
-    /// `acco`: one of them has to hold, if there are any.
+    /// `acco`: at least one must match, unless the list is empty.
     pub contexts: Vec<Context>,
     /// `acod`: the only types that may be created, if there are any: `3` anywhere, `2/3` below an AE.
     pub child_types: Vec<String>,
@@ -46,21 +46,21 @@ pub struct Rule {
     pub needs_proof: bool,
 }
 
-/// The facts of a request that conditions ask for. A condition on an unknown one does not hold.
+/// The request properties that rule conditions test. A condition on an unknown property is false.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Circumstances {
     /// The leader's time.
     pub now: Option<Timestamp>,
     /// The client's address.
     pub source: Option<IpAddr>,
-    /// True if the entity has proved who it is.
+    /// True if the entity is authenticated.
     pub is_proved: bool,
-    /// For a CREATE: the numbers of the parent's type and of the child's.
+    /// For a CREATE: the type numbers of the parent and the child.
     pub creation: Option<(u32, u32)>,
 }
 
 impl Circumstances {
-    /// Returns those of a request. One of ETSI M2M does not say where it comes from.
+    /// Returns the properties of a request. An ETSI M2M request carries no source address.
     pub fn of(request: &RequestPrimitive, now: Timestamp) -> Circumstances {
         let creation = match (&request.body, request.target.segments()) {
             _ if request.method != Method::Create => None,
@@ -86,7 +86,7 @@ impl Circumstances {
     }
 }
 
-/// Returns the number of the type of a collection's members, as far as they take children.
+/// Returns the type number of a collection's members, for members that can have children.
 fn number_in(collection: &str) -> u32 {
     match collection {
         "applications" => number::AE,
@@ -100,7 +100,7 @@ fn number_in(collection: &str) -> u32 {
 }
 
 impl Rule {
-    /// Returns true if an originator is among those of the rule, without its groups.
+    /// Returns true if the rule lists an originator, ignoring group membership.
     pub fn names(&self, originator: &str) -> bool {
         is_among(originator, &self.originators)
     }
@@ -110,7 +110,7 @@ impl Rule {
         self.originators.iter().map(String::as_str).filter(|originator| is_group(scl, originator))
     }
 
-    /// Returns true if the rule allows an operation now, to those whom it names.
+    /// Returns true if the rule allows its originators an operation in these circumstances.
     pub fn allows(&self, operation: i64, circumstances: &Circumstances) -> bool {
         let is_listed = |(parent, child): (u32, u32)| {
             self.child_types.contains(&child.to_string())
@@ -124,7 +124,7 @@ impl Rule {
                 || circumstances.creation.is_some_and(is_listed))
     }
 
-    /// Returns the rule as a permission; `None` if that would allow more.
+    /// Converts the rule to an ETSI permission; `None` if the permission would allow more than the rule.
     fn permission(&self, scl: &Scl) -> Option<Value> {
         let has_conditions = !self.contexts.is_empty() || !self.child_types.is_empty() || self.needs_proof;
         if has_conditions || self.operations == EVERYTHING - NOTIFY {
@@ -227,7 +227,7 @@ pub fn has_hidden_rules(scl: &Scl, access_right: &Representation) -> bool {
     all.flatten().any(|rule| rule.permission(scl).is_none())
 }
 
-/// Returns rules as they are stored.
+/// Converts rules to their stored form.
 pub fn stored(rules: &[Rule]) -> Value {
     let list = |texts: &Vec<String>| Value::List(texts.clone());
     let context = |context: &Context| {
@@ -249,7 +249,8 @@ pub fn stored(rules: &[Rule]) -> Value {
     struct_of("Rules", rules.iter().map(rule).collect())
 }
 
-/// Returns the rules that an accessRight has under [`extra::RULES`] or [`extra::SELF_RULES`]; `None` if its permissions decide.
+/// Returns the rules that an accessRight stores under [`extra::RULES`] or [`extra::SELF_RULES`]; `None` if its ETSI
+/// permissions apply instead.
 pub fn read(access_right: &Representation, name: &str) -> Option<Vec<Rule>> {
     let owned = |rule: StoredRule<'_>| Rule { originators: rule.originators.to_vec(), ..rule.terms };
     Some(borrow(access_right, name)?.map(owned).collect())
@@ -278,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn a_star_stands_for_characters_up_to_a_slash() {
+    fn a_wildcard_matches_characters_up_to_a_slash() {
         let names =
             |pattern: &str| ["Cmeter", "S1", "/gw", "/gw/Cmeter"].map(|one| rule(&[pattern], 2).names(one));
         assert_eq!(names("all"), [true; 4]);

@@ -1,5 +1,5 @@
-//! A view under the short names of oneM2M (docs/standard/onem2m/resources.md 1). A resource that ETSI M2M has made gets values
-//! for the attributes that oneM2M demands.
+//! Translates a view to oneM2M short names (docs/standard/onem2m/resources.md 1). A resource created through ETSI M2M
+//! gets defaults for the attributes that oneM2M requires.
 
 use super::{
     address, extra,
@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 /// `et` of a resource that never expires: 31 December 9998.
 pub const NEVER: Timestamp = Timestamp(253_370_764_799_000);
-/// Values of memberType, and their numbers in `mt`; all others are mixed there.
+/// Values of memberType and their numbers in `mt`; all other values map to mixed.
 pub const MEMBER_TYPES: [(&str, i64); 5] =
     [("ACCESS_RIGHT", 1), ("APPLICATION", 2), ("CONTAINER", 3), ("SCL_BASE", 5), ("SCL", 16)];
 /// Values of consistencyStrategy, and their numbers in `csy`.
@@ -20,19 +20,19 @@ const COMMAND_TYPES: [(&str, i64); 4] = [("RESET", 1), ("REBOOT", 2), ("UPLOAD",
 const EXECUTION_STATES: [(&str, i64); 4] =
     [("INITIATED", 1), ("STARTED", 2), ("FINISHED", 3), ("CANCELLING", 4)];
 
-/// A resource as oneM2M has it.
+/// The oneM2M representation of a resource.
 #[derive(Clone, Debug)]
 pub struct ShownResource {
-    /// Its type.
+    /// The resource's type.
     pub of: &'static Type,
-    /// Its path.
+    /// The resource's path.
     pub path: Path,
-    /// Its attributes by their short names. A structured one is the text of its JSON, or permissions of ETSI M2M.
+    /// The attributes by short name. A structured attribute is JSON text, or ETSI M2M permissions.
     pub attributes: Vec<(&'static str, Value)>,
 }
 
 impl ShownResource {
-    /// Shows a view; `None` if oneM2M has no such type. `cse`: the resource-ID of CSEBase.
+    /// Translates a view; `None` if oneM2M has no such type. `cse`: the resource-ID of CSEBase.
     pub fn new(scl: &Scl, cse: &str, view: &Representation) -> Option<ShownResource> {
         let of = Type::of(view)?;
         let path = scl.local_path(view.text(extra::ADDRESS)?)?;
@@ -61,7 +61,7 @@ impl ShownResource {
     }
 }
 
-/// A view that is being shown.
+/// A view that is being translated.
 struct Source<'a> {
     scl: &'a Scl,
     cse: &'a str,
@@ -91,7 +91,7 @@ impl Source<'_> {
                 i64::try_from(seconds).ok().filter(|_| !age.negative).map(Value::Long)
             }
             (_, Some(Value::List(texts))) if texts.is_empty() => None,
-            // ETSI M2M says so that there is no limit.
+            // In ETSI M2M, a negative value means no limit.
             (name, Some(Value::Long(..0))) => self.default(name),
             (_, Some(value)) => Some(value.clone()),
             (name, None) => self.default(name),
@@ -136,7 +136,7 @@ impl Source<'_> {
         }
     }
 
-    /// Returns the members as they are now, each as a client of oneM2M wrote it, if one did.
+    /// Returns the current members, each in the spelling that a oneM2M client used, if there is one.
     fn members(&self) -> Value {
         let spellings = extra::references(self.view, extra::MEMBERS);
         let spellings: BTreeMap<&str, &str> =

@@ -23,7 +23,7 @@ pub mod number {
     pub const SUBSCRIPTION: u32 = 23;
 }
 
-/// A resource type of oneM2M; for management objects, one kind of them.
+/// A oneM2M resource type, or one specialization of mgmtObj.
 #[derive(Debug)]
 pub struct Type {
     /// The short name, without `m2m:`.
@@ -32,13 +32,13 @@ pub struct Type {
     pub long_name: &'static str,
     /// `ty`
     pub number: u32,
-    /// `mgd`, of a management object.
+    /// `mgd`, for a management object.
     pub definition: Option<i64>,
-    /// The type under which a new one is stored; `None` if only ETSI M2M creates it.
+    /// The type as which a new resource is stored; `None` if it can be created only through ETSI M2M.
     pub stored: Option<ResourceType>,
-    /// Numbers of the types below which it can be created.
+    /// Type numbers of the allowed parents.
     pub parents: &'static [u32],
-    /// Its attributes, without those that every type has from the server (`ri`, `rn`, `ct` and so on).
+    /// The attributes, except the universal ones that the server sets (`ri`, `rn`, `ct` and so on).
     pub attributes: &'static [Attribute],
 }
 
@@ -53,26 +53,26 @@ pub struct Attribute {
     pub create: Mode,
     /// Its mode in an UPDATE.
     pub update: Mode,
-    /// The attribute of ETSI M2M that means the same; empty if there is none.
+    /// The equivalent ETSI M2M attribute; empty if there is none.
     pub stored: &'static str,
 }
 
 /// The kind of an attribute's value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Shape {
-    /// A text.
+    /// A string.
     Text,
     /// `true` or `false`.
     Bool,
-    /// A whole number from 0 on.
+    /// A non-negative integer.
     Number,
     /// A number of seconds, stored as a duration.
     Seconds,
     /// A point in time.
     Time,
-    /// Texts.
+    /// A list of strings.
     List,
-    /// Addresses, each stored as it was sent and with what it means.
+    /// Addresses, each stored both as sent and in resolved form.
     References,
     /// A structured value, stored as the JSON that was sent.
     Json,
@@ -80,7 +80,7 @@ pub enum Shape {
     Content,
     /// `cr`: the client sends `null` and gets its own id.
     Creator,
-    /// The standard has it, and this release refuses it.
+    /// Defined by the standard, but rejected by this release.
     Unsupported,
 }
 
@@ -103,7 +103,7 @@ impl Type {
         }
     }
 
-    /// Returns the type that means the same as one of ETSI M2M.
+    /// Returns the oneM2M equivalent of an ETSI M2M type.
     pub fn standing_for(resource_type: ResourceType) -> Option<&'static Type> {
         Type::named(match resource_type {
             ResourceType::ContentInstance => "cin",
@@ -148,7 +148,7 @@ impl Type {
 impl Attribute {
     /// Returns the name under which a resource of this type stores the attribute.
     pub fn key(&self, of: ResourceType) -> &'static str {
-        // Labels are in the index under this name, also those of a type that has none in ETSI M2M.
+        // Labels are indexed under this name, even for a type that has no searchStrings in ETSI M2M.
         let is_shared = of.attribute(self.stored).is_some() || self.stored == "searchStrings";
         if is_shared { self.stored } else { self.name }
     }

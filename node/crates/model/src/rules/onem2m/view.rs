@@ -1,5 +1,5 @@
-//! Views: a stored resource with its extras, its address, and what other records say of it. A view is all that an edge needs
-//! to show the resource (`shown`).
+//! Views: a stored resource with its oneM2M-only attributes, its address, and values from related records. A view is
+//! all that an edge needs to build the oneM2M representation (`shown`).
 
 use super::{address, extra};
 use crate::{
@@ -64,7 +64,7 @@ pub fn root_name<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Option<
     Ok(root.and_then(|root| root.representation.text(extra::NAME).map(str::to_owned)))
 }
 
-/// Returns a view with nothing but what tells its type and its addresses, and these further attributes.
+/// Returns a view reduced to the attributes that identify its type and addresses, plus those in `further`.
 pub fn reduced(view: &Representation, further: &[&str]) -> Representation {
     let is_kept = |name: &str| {
         [extra::ADDRESS, extra::ROOT_NAME, extra::NAME, extra::TYPE, extra::DEFINITION].contains(&name)
@@ -74,8 +74,8 @@ pub fn reduced(view: &Representation, further: &[&str]) -> Representation {
     Representation { resource_type: view.resource_type, attributes }
 }
 
-/// Returns the answer to a question for the place of a resource; `None` if there is none. The newest and the oldest instance
-/// of a container always have a place, as members of groups.
+/// Returns the result of a location query for a resource; `None` if it does not exist. A container's `latest` and
+/// `oldest` always resolve, so that they can be group members.
 ///
 /// # Errors
 /// This replica cannot read its own state and must stop.
@@ -93,7 +93,7 @@ pub fn location<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Option<R
     Ok(Some(location))
 }
 
-/// Returns the ways to reach an application: its points of access, and its polling channel.
+/// Returns an application's contact information: its points of access and its polling channel.
 ///
 /// # Errors
 /// This replica cannot read its own state and must stop.
@@ -106,7 +106,7 @@ pub fn contact<V: TreeView>(tree: &Tree<'_, V>, resource: Resource) -> Result<Re
     Ok(contact)
 }
 
-/// Returns the channel in a collection that oneM2M has created; there is at most one.
+/// Returns the channel in a collection that was created through oneM2M; there is at most one.
 ///
 /// # Errors
 /// This replica cannot read its own state and must stop.

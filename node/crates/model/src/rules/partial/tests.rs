@@ -45,7 +45,7 @@ fn announce_to(activated: Option<bool>) -> Value {
 }
 
 #[test]
-fn an_accessor_selects_an_element_or_says_that_a_value_is_there() {
+fn an_accessor_selects_an_element_or_confirms_that_a_value_exists() {
     use ResourceType::{AccessRight, Application, Container, Group};
     let members = list(&["/m2m/applications/x", "http://gw/m2m/y"]);
     for (of, name, value, at, expected) in [
@@ -80,7 +80,7 @@ fn an_accessor_selects_an_element_or_says_that_a_value_is_there() {
     }
 }
 
-/// Returns an attribute after an edit, or the refusal.
+/// Checks the attribute after an edit, or the error.
 #[track_caller]
 fn check(
     of: ResourceType,
@@ -103,7 +103,7 @@ fn check(
 }
 
 #[test]
-fn entries_come_and_go_one_by_one() {
+fn entries_are_added_and_removed_individually() {
     use Edit::{Add, Put, Remove};
     use ResourceType::{AccessRight, Application, Container, ContainerAnnc};
     use StatusCode::{BadRequest, Conflict, NotFound};
@@ -114,7 +114,7 @@ fn entries_come_and_go_one_by_one() {
     let two = || Some(list(&["a", "b"]));
     check(Container, "searchStrings", two(), "", Add(text("c")), Ok(Some(list(&["a", "b", "c"]))));
     check(Container, "searchStrings", None, "", Add(text("c")), Ok(Some(list(&["c"]))));
-    check(Container, "searchStrings", two(), "", Add(text("b")), Err((Conflict, "b is there")));
+    check(Container, "searchStrings", two(), "", Add(text("b")), Err((Conflict, "b already exists")));
     check(Container, "searchStrings", two(), "a", Remove, Ok(Some(list(&["b"]))));
     check(Container, "searchStrings", two(), "c", Remove, Err((NotFound, "")));
     check(Container, "searchStrings", two(), "a", Put(text("c")), Err((BadRequest, "searchString")));
@@ -134,7 +134,7 @@ fn entries_come_and_go_one_by_one() {
     let one = || Some(permissions(&[("p", "READ")]));
     let (q, both) = (named_permission("q", "WRITE"), permissions(&[("p", "READ"), ("q", "WRITE")]));
     check(AccessRight, "permissions", one(), "", Add(q.clone()), Ok(Some(both.clone())));
-    check(AccessRight, "permissions", Some(both.clone()), "", Add(q.clone()), Err((Conflict, "q is there")));
+    check(AccessRight, "permissions", Some(both.clone()), "", Add(q.clone()), Err((Conflict, "q already exists")));
     check(AccessRight, "permissions", Some(both), "q", Remove, Ok(one()));
     check(AccessRight, "permissions", one(), "q", Put(q.clone()), Err((NotFound, "")));
     let p = named_permission("p", "WRITE");
@@ -192,7 +192,7 @@ fn entries_come_and_go_one_by_one() {
         Add(entry.clone()),
         Ok(Some(paths(&["out", "in"]))),
     );
-    check(Application, "aPoCPaths", Some(paths(&["/in"])), "", Add(entry), Err((Conflict, "in is there")));
+    check(Application, "aPoCPaths", Some(paths(&["/in"])), "", Add(entry), Err((Conflict, "in already exists")));
     let announced = || Some(announce_to(None));
     let yes = Put(Value::Bool(true));
     let no = Put(Value::Bool(false));
@@ -214,8 +214,8 @@ fn additions_of_different_entries_all_survive_in_any_order() {
 }
 
 #[test]
-fn a_list_is_a_place_for_create_and_nothing_else_is() {
-    // The type that has the attribute decides about the methods of its list entries.
+fn only_a_list_attribute_accepts_create() {
+    // The type that owns the attribute determines the methods on its list entries.
     let request = crate::fixture::request(Method::Create, "applications/a/searchStrings", crate::Body::None);
     let memory = crate::fixture::tree();
     let scl = crate::fixture::scl();

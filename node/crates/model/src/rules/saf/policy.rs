@@ -1,6 +1,6 @@
-//! The policies of store and forward, read from the resources that hold them (docs/standard/resources.md 5):
-//! `safPolicySet` below an `etsiSclMo`, an `anpPolicy` for each access network, an `m2mSpPolicy` with an
-//! `rcatParamList` for each category.
+//! Store-and-forward policies, read from the resources that hold them (docs/standard/resources.md 5): `safPolicySet`
+//! below an `etsiSclMo`, an `anpPolicy` for each access network, an `m2mSpPolicy` with an `rcatParamList` for each
+//! category.
 //!
 //! The policies for requests to an SCL are below the mgmtObjs of its scl; if there are none, those below the mgmtObjs
 //! of the scls collection apply. A set applies to the applications listed in its policyScope; the set with `default`
@@ -61,7 +61,7 @@ pub enum NetworkChoice {
     Later(Option<Timestamp>),
 }
 
-/// Returns the places to look for policies; the first one that has any applies.
+/// Returns the paths to search for policies; the first path that has any applies.
 pub fn places(scl: &str) -> [Path; 2] {
     let scls = Path::scl_base().child("scls");
     [scls.child(scl).child("mgmtObjs"), scls.child("mgmtObjs")]
@@ -157,12 +157,12 @@ fn is_listed(listed: &str, entity: &Entity, scl: &Scl) -> bool {
 }
 
 impl Policy {
-    /// Returns the category of requests that name none.
+    /// Returns the category for requests that specify none.
     pub fn default_rcat(&self) -> Rcat {
         self.default_rcat
     }
 
-    /// Returns the delay of requests in a category that name none.
+    /// Returns the delay for requests in a category that specify none.
     pub fn trpdt(&self, rcat: Rcat) -> Option<Trpdt> {
         self.categories.get(&rcat)?.trpdt
     }
@@ -203,8 +203,8 @@ impl Policy {
         if any { NetworkChoice::Later(opens) } else { NetworkChoice::Now(None) }
     }
 
-    /// Returns how long a network must not be used after this number of failures in a row, in milliseconds: the longest
-    /// block period reached.
+    /// Returns the backoff of a network after this many consecutive failures, in milliseconds: the longest block period
+    /// reached.
     pub fn rests(&self, network: &str, failures: u64) -> Option<i64> {
         let blocks = &self.networks.get(network)?.blocks;
         let reached = blocks.iter().filter(|(attempts, _)| failures >= *attempts).map(|(_, rest)| *rest);

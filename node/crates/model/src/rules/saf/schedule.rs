@@ -59,7 +59,8 @@ impl Schedule {
             || self.crons.iter().any(|cron| cron.is_open(at))
     }
 
-    /// Returns the next time at which it is open, `now` included; `None` if there is none within the searched days.
+    /// Returns the next time at which the schedule is open, including `now`; `None` if there is none within the
+    /// searched days.
     pub fn opens(&self, now: Timestamp) -> Option<Timestamp> {
         let spans = self
             .spans
@@ -88,7 +89,7 @@ impl Cron {
         fields.next().is_none().then_some(Cron { minutes, hours, days, months, weekdays, both })
     }
 
-    /// Returns true if a time is in one of its minutes.
+    /// Returns true if the time is in a minute that the schedule matches.
     pub fn is_open(&self, at: Timestamp) -> bool {
         let minute = at.0.rem_euclid(DAY_MS) / MINUTE_MS;
         self.is_day(at.0.div_euclid(DAY_MS)) && has(self.hours, minute / 60) && has(self.minutes, minute % 60)
@@ -185,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_schedule_is_none() {
+    fn an_invalid_schedule_is_rejected() {
         for wrong in [
             "",
             "* * * *",

@@ -51,7 +51,7 @@ fn a_resource_matches_all_kinds_of_conditions_and_any_value_of_one() {
 }
 
 #[test]
-fn conditions_on_relatives_ask_for_them() {
+fn conditions_on_relatives_look_them_up() {
     for (query, subject) in
         [("palb=outdoor", Subject::Parent), ("c.rn=street*", Subject::Child), ("chty=3", Subject::Child)]
     {
@@ -61,7 +61,7 @@ fn conditions_on_relatives_ask_for_them() {
 }
 
 #[test]
-fn a_search_may_narrow_only_by_what_every_result_has() {
+fn only_conditions_that_apply_to_every_result_narrow_a_search() {
     let types = |query| filter(query).expect(query).demanded("ty").map(<[String]>::len);
     assert_eq!(
         ["ty=3&ty=4&lbl=a", "ty=3&fo=2", "ty=3&lbl=a&fo=2", "pty=3"].map(types),
@@ -70,7 +70,7 @@ fn a_search_may_narrow_only_by_what_every_result_has() {
 }
 
 #[test]
-fn a_refusal_names_the_parameter() {
+fn an_error_names_the_parameter() {
     for query in [
         "lim=many",
         "ty=container",

@@ -1,4 +1,4 @@
-//! Conditions of a rule on the time of a request and on the address that it comes from (`acco`).
+//! Rule conditions on the time and the source address of a request (`acco`).
 
 use super::Circumstances;
 use crate::{
@@ -8,12 +8,12 @@ use crate::{
 };
 use std::net::IpAddr;
 
-/// Times and networks; a request needs one of each kind that is given.
+/// Time windows and networks. A request must match one entry of each non-empty list.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Context {
     /// `actw`: `second minute hour day month weekday year`, in UTC.
     pub windows: Vec<String>,
-    /// `acip`: addresses, perhaps with the length of a prefix.
+    /// `acip`: IP addresses, each with an optional prefix length.
     pub networks: Vec<String>,
 }
 
@@ -26,17 +26,17 @@ impl Context {
     }
 }
 
-/// Returns true if a text is a window of time.
+/// Returns true if the text is a valid time window.
 pub fn is_window(text: &str) -> bool {
     is_open(text, Timestamp(0)).is_some()
 }
 
-/// Returns true if a text is a network.
+/// Returns true if the text is a valid IP address or CIDR range.
 pub fn is_network(text: &str) -> bool {
     contains(text, IpAddr::from([0; 4])).is_some()
 }
 
-/// `None`: it is no window.
+/// Returns whether `now` is in the window; `None` if the window is invalid.
 fn is_open(window: &str, now: Timestamp) -> Option<bool> {
     let fields: Vec<&str> = window.split_ascii_whitespace().collect();
     let [seconds, minutes @ .., years] = fields.as_slice() else { return None };
@@ -51,7 +51,7 @@ fn is_open(window: &str, now: Timestamp) -> Option<bool> {
     Some(is_year && minutes.is_open(now) && seconds >> now.0.div_euclid(1_000).rem_euclid(60) & 1 == 1)
 }
 
-/// `None`: it is no network.
+/// Returns whether `source` is in the network; `None` if the network is invalid.
 fn contains(network: &str, source: IpAddr) -> Option<bool> {
     let bits = |address| match address {
         IpAddr::V4(address) => (u128::from(address.to_bits()), 32_u32),

@@ -104,7 +104,7 @@ fn the_best_network_that_may_be_used_carries_a_request() {
 }
 
 #[test]
-fn a_network_rests_after_failures_and_the_next_one_takes_its_place() {
+fn a_network_is_blocked_after_failures_and_the_next_one_is_used() {
     let policies = two_networks();
     let policy = policies.of(&Entity("/m2m".into()), &fixture::scl()).unwrap();
     assert_eq!(policy.rests("night", 2), None);
