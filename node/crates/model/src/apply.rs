@@ -1,6 +1,6 @@
 //! The state machine: `(view, command) -> outcome`, the same on every replica, independent of any clock.
 //!
-//! A command reads the view and its own staged changes, and returns one write set. A refusal writes nothing except its
+//! A command reads the view and its own staged changes, and returns one write set. A rejected command writes only its
 //! entry in the reply table. The cost depends on the size of the change, not on the size of the stored state.
 
 mod acknowledge;
@@ -44,13 +44,12 @@ pub use reply::recorded;
 /// The result of a command.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Outcome {
-    /// The answer to the issuer; a refusal is an answer too. Not to be sent if `replayed` is set.
+    /// The response to the issuer, which may be a rejection. Must not be sent if `replayed` is set.
     pub response: ResponsePrimitive,
-    /// The recorded answer of a command whose id was applied before; nothing changes.
+    /// The recorded response, if a command with this id was already applied. The state does not change.
     pub replayed: Option<bytes::Bytes>,
     /// The key under which the replica writes the encoded `response` as `Record::Reply`, in the same write set (`new`);
-    /// this crate does not know the encoding. `None` for the leader's own commands and for commands that were answered
-    /// before.
+    /// this crate does not know the encoding. `None` for the leader's own commands and for duplicates.
     pub reply: Option<Key>,
     /// The write set without the reply: at most one change for each key, in key order.
     pub changes: Vec<Change>,
@@ -65,28 +64,28 @@ pub enum Effect {
     Deliver {
         /// The queue.
         queue: Path,
-        /// The latest time of delivery, which also overrides the time that the subscription wants between its notifies.
-        /// `None`: the entry is delivered as soon as that time has passed.
+        /// The delivery deadline, which overrides the subscription's minimum interval between notifications. If `None`,
+        /// the entry is delivered as soon as that interval has passed.
         by: Option<Timestamp>,
     },
-    /// Something expires at this time.
+    /// An expiration is due at this time.
     Due(Timestamp),
     /// An accessRight changed or was deleted: cached copies are stale.
     AccessRightChanged(Path),
     /// A subtree root was created or deleted.
     SubtreeChanged(Path),
-    /// A channel's queue changed, or the channel was deleted: waiting polls must look again.
+    /// A channel's queue changed, or the channel was deleted: pending polls must recheck it.
     ChannelChanged(Path),
-    /// A subscription began, or what it watches is governed by another right than before.
+    /// A subscription was created, or a different accessRight now governs its subscribed-to resource.
     SubscriptionGoverned(Path),
-    /// A subscription ended because its queue was full; an operator should know.
+    /// A subscription was terminated because its queue was full; an operator should be informed.
     SubscriptionEnded(Path),
-    /// A container was deleted: its observers must look again.
+    /// A container was deleted: its watches must recheck it.
     ContainerDeleted(Path),
 }
 
 /// The result of an operation. The outer error means that the replica cannot read its state; the inner one is a
-/// refusal.
+/// rejection.
 type Answer<V> = Result<Result<ResponsePrimitive, Refusal>, <V as TreeView>::Error>;
 
 /// Applies one command. `scl` is configuration that all replicas share; `at` is the entry's time, which never decreases
@@ -107,10 +106,10 @@ pub fn apply<V: TreeView>(
             return Ok(Outcome { replayed: Some(bytes), ..unchanged(response) });
         }
         reply::ReplyLookup::Forgotten => {
-            // Only a duplicate that its client no longer waits for gets here. The status says nothing about the outcome
-            // of the original request.
+            // Only a duplicate that its client no longer waits for gets here. The status implies nothing about the
+            // outcome of the original request.
             let refusal =
-                Refusal::new(StatusCode::RequestTimeout, "answered before; the answer is forgotten");
+                Refusal::new(StatusCode::RequestTimeout, "duplicate request; its response is no longer stored");
             return Ok(unchanged(refusal.into()));
         }
     }

@@ -1,5 +1,6 @@
-//! The steps of a request before the log, in their order: `admit` finds the target and checks that it has the method,
-//! `access` checks the rights, `validate` checks the body and makes the `command`. A read ends after `access`.
+//! The steps that precede the log, in order: `admit` finds the target and checks that it supports the method, `access`
+//! checks the permissions, and `validate` checks the body and builds the `command`. A read needs only `admit` and
+//! `access`.
 
 pub mod access;
 pub mod admit;

@@ -1,4 +1,4 @@
-//! A small tree for the tests of this crate, written as `apply` writes it.
+//! A small tree for this crate's tests, in the form that `apply` writes.
 
 use crate::{
     Body, Content, Entity, Method, Path, Representation, RequestPrimitive, ResourceType, Scl, Timestamp,
@@ -25,7 +25,7 @@ pub(crate) fn scl() -> Scl {
 }
 
 pub(crate) fn path(text: &str) -> Path {
-    Path::parse(text).expect("a test's path is sound")
+    Path::parse(text).expect("test paths are valid")
 }
 
 pub(crate) fn text(text: &str) -> Value {

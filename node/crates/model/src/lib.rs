@@ -1,16 +1,16 @@
-//! The pure core: the behaviour of the ETSI M2M resource tree, without I/O, clock, randomness or async.
+//! The pure core: the behavior of the ETSI M2M resource tree, without I/O, clock, randomness or async.
 //!
-//! Its layers in reading order. Each one uses only those above it, which `tests/layers.rs` checks:
+//! The layers, in reading order. Each uses only those above it, which `tests/layers.rs` checks:
 //!
-//! - `vocabulary`: the words of the standard: resource types, values, paths, requests and answers
+//! - `vocabulary`: the standard's basic types: resource types, values, paths, requests and responses
 //! - `stored`: the records of a tree, their keys, and the view through which they are read
-//! - `rules`: what the standard says about one thing each: groups, announcements, notifies, routes
-//! - `decide`: the steps of a request to its log entry: `admit`, `access`, `validate`, `command`
+//! - `rules`: the standard's rules, one topic per module: groups, announcements, notifications, routes
+//! - `decide`: the steps from a request to its log entry: `admit`, `access`, `validate`, `command`
 //! - `apply`: the changes that a log entry makes
-//! - `query`: the answers to RETRIEVE and discovery
-//! - `placement`: the shards, their replicas and the nodes that have them
+//! - `query`: the responses to RETRIEVE and discovery
+//! - `placement`: the shards, their replicas and the nodes that host them
 //!
-//! The modules of the first four are public in the crate itself: `crate::path`.
+//! The modules of the first four layers are re-exported at the crate root, for example `crate::path`.
 
 mod vocabulary;
 pub use vocabulary::*;

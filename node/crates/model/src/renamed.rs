@@ -1,4 +1,4 @@
-//! Names of release 0.1.0, each with its present one.
+//! Aliases for names from earlier releases.
 
 pub(crate) mod access {
     #[doc(hidden)]

@@ -6,9 +6,9 @@ use crate::{
     record::Resource,
 };
 
-/// Removes the delivered entries. If the queue is empty then, its counter is removed too, unless the queue belongs to
-/// an existing subscription, to a dependent, which it records, or to a root collection: sclBase's subtree remembers the last
-/// sequence it has seen of the latter.
+/// Removes the delivered entries. If that empties the queue, also removes its counter, except for the queue of an
+/// existing subscription, of a dependent (the counter records the dependent), or of a root collection (sclBase's
+/// subtree stores the last sequence number that it received).
 pub(super) fn acknowledge<V: TreeView>(writer: &mut Writer<'_, V>, queue: &Path, up_to: u64) -> Answer<V> {
     let entries_remain = queue::remove_until(writer, queue, up_to)?;
     if let Some(place) = deferred::answered(queue).filter(|_| !entries_remain) {

@@ -1,4 +1,5 @@
-//! Aggregations of a group: creation, and notifies that arrive at the door (docs/standard/procedures.md 8.7).
+//! Group aggregations: creating them, and queuing the notifications that arrive at their endpoint
+//! (docs/standard/procedures.md 8.7).
 
 use super::{Answer, queue, writer::Writer};
 use crate::{
@@ -12,7 +13,7 @@ use crate::{
     value::Struct,
 };
 
-/// Delay after which a member may retry a notify that a full aggregation refused, milliseconds.
+/// Delay after which a member may retry a notification that a full aggregation rejected, in milliseconds.
 const FULL_RETRY_AFTER_MS: u32 = 5_000;
 
 /// Creates an aggregation. Idempotent.
@@ -49,8 +50,8 @@ pub(super) fn begin<V: TreeView>(
     Ok(Ok(ResponsePrimitive::status(StatusCode::Ok)))
 }
 
-/// Queues a member's notify to be sent on. A notify that does not fit is refused: the member keeps it and retries. An
-/// empty aggregation takes a notify of any size.
+/// Queues a member's notification for forwarding. A notification that does not fit is rejected, so the member keeps it
+/// and retries. An empty aggregation accepts a notification of any size.
 pub(super) fn collect<V: TreeView>(
     writer: &mut Writer<'_, V>,
     path: &Path,

@@ -1,8 +1,8 @@
-//! Announcements in the tree: announceTo and the record of announcements change together, and an outbox entry says that
+//! Announcements in the tree: announceTo and the announcement record change together, and an outbox entry signals that
 //! they differ (docs/standard/procedures.md 10; `crate::announce`).
 //!
-//! When an scl is de-registered, resources that name it in announceTo are not searched for, as there is no index of
-//! them. The entry is removed when such a resource is processed the next time.
+//! Deregistering an scl does not update the resources that list it in announceTo, because there is no index of them.
+//! The entry is removed the next time such a resource is processed.
 
 use super::{
     Answer, queue,
@@ -88,10 +88,10 @@ pub(super) fn handle_outcome<V: TreeView>(
     let is_newest = waiting::last(&writer.staged, path)?.is_none_or(|newest| newest.sequence <= sequence);
     match outcome {
         AnnouncementOutcome::Stands(standing) => announced.at[at].stands = Some(standing.clone()),
-        // If announceTo names the SCL again, the announcement is created again: the newer outbox entry still waits.
+        // If announceTo lists the SCL again, the newer outbox entry is still pending and recreates the announcement.
         AnnouncementOutcome::Gone if is_to_be_announced(writer, path, scl)? => announced.at[at].stands = None,
         AnnouncementOutcome::Gone => drop(announced.at.remove(at)),
-        // announceTo has changed since, so the step is tried again.
+        // announceTo has changed in the meantime, so the step is retried.
         AnnouncementOutcome::Refused | AnnouncementOutcome::Kept if !is_newest => return Ok(Ok(ok)),
         AnnouncementOutcome::Refused => drop(relist(writer, path, scl, false)?),
         AnnouncementOutcome::Kept => {
@@ -163,8 +163,8 @@ fn put<V: TreeView>(
     Ok(())
 }
 
-/// Queues an entry for the courier. It replaces a waiting one, so that an acknowledgement of the older entry cannot
-/// remove the newer one.
+/// Queues an entry for the dispatcher. The entry replaces any pending one, so that an acknowledgment of the older entry
+/// cannot remove the newer one.
 fn enqueue_step<V: TreeView>(writer: &mut Writer<'_, V>, path: &Path) -> Result<(), V::Error> {
     queue::remove_until(writer, path, u64::MAX)?;
     queue::enqueue(writer, path, Message::Announce, None)

@@ -1,4 +1,4 @@
-//! The queue of a polled channel: notifies arrive at the contact and leave with the poll
+//! The queue of a polled channel: notifications arrive at the contact and are fetched by polls
 //! (docs/standard/procedures.md 14).
 
 use super::{Answer, Effect, queue, writer::Writer};
@@ -10,10 +10,10 @@ use crate::{
     value::Struct,
 };
 
-/// Delay after which a sender may retry a message that a full queue refused, milliseconds.
+/// Delay after which a sender may retry a message that a full queue rejected, in milliseconds.
 const FULL_RETRY_AFTER_MS: u32 = 5_000;
 
-/// Appends a message. A full queue refuses it; an empty one takes a message of any size.
+/// Appends a message. A full queue rejects it; an empty queue accepts a message of any size.
 pub(super) fn enqueue<V: TreeView>(
     writer: &mut Writer<'_, V>,
     path: &Path,

@@ -1,4 +1,4 @@
-//! Root collections. Their members are subtrees of their own, so a member's shard reports changes to sclBase's subtree.
+//! Root collections. Each member is a separate subtree, so a member's shard reports changes to sclBase's subtree.
 
 use super::{
     Answer, Effect, queue,
@@ -46,8 +46,8 @@ pub(super) fn member_changed<V: TreeView>(
         };
         return queue::enqueue(writer, &queue, message, None);
     }
-    // sclBase's shard has been unreachable for long. The newest entry gets the new time; no more information is
-    // needed. It is far from the head, which the courier may be delivering.
+    // The queue is full because sclBase's shard has been unreachable for a long time. Updating the time of the newest
+    // entry is sufficient, and safe: that entry is far from the head, which the dispatcher may be delivering.
     if let Some(mut newest) = waiting::last(&writer.staged, &queue)? {
         newest.at = writer.at;
         writer.staged.put(Key::outbox(&queue, newest.sequence), Record::Outbox(newest));
@@ -55,8 +55,8 @@ pub(super) fn member_changed<V: TreeView>(
     Ok(())
 }
 
-/// Handles the message in sclBase's subtree. Subscribers get the collection without its members: these are in all
-/// shards, and a notify must not wait for every shard.
+/// Handles the message in sclBase's subtree. Subscribers get the collection without its members, because the members
+/// are spread over all shards and a notification must not wait for every shard.
 pub(super) fn collection_changed<V: TreeView>(
     writer: &mut Writer<'_, V>,
     collection: &str,
@@ -81,7 +81,7 @@ pub(super) fn collection_changed<V: TreeView>(
     response
 }
 
-/// Queues the events of children for the subscriptions of oneM2M to CSEBase, and records the change of their collection.
+/// Queues child events for the oneM2M subscriptions to CSEBase, and records the change to the children's collection.
 pub(super) fn members_changed<V: TreeView>(
     writer: &mut Writer<'_, V>,
     collection: &str,

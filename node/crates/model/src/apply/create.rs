@@ -121,7 +121,8 @@ pub(super) fn member_changed<V: TreeView>(
     Ok(())
 }
 
-/// Creates the child collections of a resource, and theirs. They get its accessRightID (docs/standard/sources.md D-3).
+/// Recursively creates the child collections of a resource. They inherit its accessRightID (docs/standard/sources.md
+/// D-3).
 fn put_children<V: TreeView>(
     writer: &mut Writer<'_, V>,
     resource: &Resource,

@@ -1,5 +1,5 @@
-//! CREATE of a contentInstance (docs/standard/procedures.md 5.2). It must cost the same in a container of ten instances
-//! and in one of ten million.
+//! CREATE of a contentInstance (docs/standard/procedures.md 5.2). The cost must be the same in a container of ten
+//! instances and in one of ten million.
 
 use super::{
     Answer,
@@ -18,18 +18,19 @@ use crate::{
     repetition, represent,
 };
 
-/// The id of a new instance, and its place in the order.
+/// The id of a new instance, and its position in the container.
 #[derive(Clone, Copy)]
 pub(super) enum InstanceName<'a> {
-    /// The container generates the id from the next sequence.
+    /// The container generates the id from the next sequence number.
     ByContainer,
-    /// The issuer chose the id; the instance gets the next sequence.
+    /// The issuer chose the id; the instance gets the next sequence number.
     Chosen(&'a str),
-    /// Another container generated the id from this sequence. It is higher than all sequences here and is kept.
+    /// Another container generated the id from this sequence number, which is kept because it is higher than all in
+    /// this container.
     At(u64),
 }
 
-/// Creates one instance, unless it repeats one.
+/// Creates one instance, unless it duplicates a stored instance.
 pub(super) fn create_instance<V: TreeView>(
     writer: &mut Writer<'_, V>,
     container: &Path,
@@ -64,8 +65,8 @@ pub(super) fn is_reserved(id: &str) -> bool {
     ResourceType::ContentInstances.def().children.iter().any(|child| child.segment == id)
 }
 
-/// Adds an instance under a free id, evicts the oldest ones until the container is within its limits, and notifies the
-/// subscribers. `sent_time`: the creationTime that it had elsewhere.
+/// Adds an instance under an unused id, evicts the oldest instances until the container is within its limits, and
+/// notifies the subscribers. `sent_time` is the instance's creationTime in its source container.
 pub(super) fn add<V: TreeView>(
     writer: &mut Writer<'_, V>,
     container: &Path,
@@ -106,7 +107,7 @@ pub(super) fn add<V: TreeView>(
     }
     let created = creation_time(writer, container, &state, representation, sent_time)?;
     let (span, arrived) = if forwarded::is_marked(representation) {
-        // Readings at the creationTime need no span, which spares the container its order of measurement.
+        // Readings taken at the creationTime need no span, which saves the container from tracking measurement order.
         let span = forwarded::span(representation).filter(|span| *span != MeasuredSpan::at(created));
         (span, arrival_time(writer.at, &state, created))
     } else {

@@ -1,18 +1,18 @@
 //! The creationTime of a new contentInstance.
 //!
-//! Clients fetch what is newer than the last value that they know (createdAfter). So each instance is later than all
-//! before it in its container, deleted ones included: by a millisecond if the clock has not moved on, or if instances
-//! from another container arrive late. A container that takes more than 1,000 instances a second for long is ahead of the
-//! clock, therefore.
+//! Clients fetch instances that are newer than the last one that they know (createdAfter). Each instance is therefore
+//! later than all previous instances in its container, including deleted ones: by one millisecond if the clock has not
+//! advanced, or if instances from another container arrive late. As a result, a container that keeps receiving more
+//! than 1,000 instances per second runs ahead of the clock.
 //!
-//! Entries without the mark of [`Operation::order_instances`](crate::Operation::order_instances) keep the rule of the
-//! releases that wrote them, in which several instances may have the same time.
+//! Log entries without the mark of [`Operation::order_instances`](crate::Operation::order_instances) follow the rule of
+//! the releases that wrote them, under which several instances may have the same time.
 
 use super::writer::Writer;
 use crate::{Path, Representation, Timestamp, TreeView, command::is_ordered, record::InstancesState};
 
-/// Returns the creationTime. `sent_time`: the time that the instance has in the container from which it comes; it is kept
-/// where possible, but is never later than the present.
+/// Returns the creationTime. `sent_time` is the instance's time in its source container; it is capped at the current
+/// time, and otherwise kept where possible.
 pub(super) fn creation_time<V: TreeView>(
     writer: &Writer<'_, V>,
     container: &Path,
@@ -24,7 +24,7 @@ pub(super) fn creation_time<V: TreeView>(
     let after = |newest: Timestamp| Timestamp(newest.0.saturating_add(1));
     match (sent_time, is_ordered(instance)) {
         (None, false) => Ok(time),
-        // It is not earlier than any instance, and no instance has to be read.
+        // `last_modified_time` is not earlier than any instance, so no instance has to be read.
         (None, true) => Ok(time.max(after(state.last_modified_time))),
         (Some(_), false) => {
             let latest = match state.count {

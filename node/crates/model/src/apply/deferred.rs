@@ -1,4 +1,4 @@
-//! Deferred requests: accepting, answering and forgetting them (docs/standard/procedures.md 17).
+//! Asynchronous requests: accepting them, storing their responses, and expiring those (docs/standard/procedures.md 17).
 
 use super::{Answer, Effect, queue, writer::Writer};
 use crate::{
@@ -12,10 +12,10 @@ use crate::{
 };
 use bytes::Bytes;
 
-/// Delay after which an entity with too many kept requests may retry, milliseconds.
+/// Delay after which an entity with too many stored requests may retry, in milliseconds.
 const FULL_RETRY_AFTER_MS: u32 = 5_000;
 
-/// Accepts a request: it will be carried out. A repetition of an accepted request is not accepted again.
+/// Accepts a request for later execution. A duplicate of an accepted request is not queued again.
 pub(super) fn defer<V: TreeView>(
     writer: &mut Writer<'_, V>,
     entity: &Entity,
@@ -24,7 +24,7 @@ pub(super) fn defer<V: TreeView>(
     let Deferral { place, request, digest, contact, media, lifetime_ms, keep_until, storing, limits, note } =
         deferral;
     if let Some(record) = deferred::find(&writer.staged, place)? {
-        // The answer, if there is one by now, is returned to the next repetition: here it would have another encoding.
+        // If a response exists by now, the next retry gets it. Returning it here would change its encoding.
         return Ok(deferred::known(&record, entity, *digest).map(|_| deferred::accepted()));
     }
     let octets = request.len() as u64;
@@ -73,7 +73,7 @@ pub(super) fn defer<V: TreeView>(
     Ok(Ok(deferred::accepted()))
 }
 
-/// Replaces the request by its answer. An existing answer stays as it is.
+/// Replaces the request with its response. An existing response is not changed.
 pub(super) fn handle_answer<V: TreeView>(
     writer: &mut Writer<'_, V>,
     place: &Path,
@@ -110,7 +110,7 @@ pub(super) fn handle_answer<V: TreeView>(
     response
 }
 
-/// Handles a delivered answer, or one that the contact will never take: it is kept for a repetition of the request.
+/// Handles a response that was delivered or is permanently undeliverable: keeps it for retries of the request.
 pub(super) fn handle_delivery<V: TreeView>(writer: &mut Writer<'_, V>, place: &Path) -> Result<(), V::Error> {
     if let Some(record) = deferred::find(&writer.staged, place)?.filter(|record| record.expires.is_none()) {
         keep(writer, place, record);
@@ -127,7 +127,7 @@ fn keep<V: TreeView>(writer: &mut Writer<'_, V>, place: &Path, mut record: Defer
     writer.rearm(place, None, Some(expires));
 }
 
-/// Deletes an answer whose time is over.
+/// Deletes an expired response.
 pub(super) fn forget<V: TreeView>(
     writer: &mut Writer<'_, V>,
     at: Timestamp,
@@ -145,7 +145,8 @@ pub(super) fn forget<V: TreeView>(
     Ok(())
 }
 
-/// Returns the refusal if there is no room. An entity with nothing kept may send a request of any size.
+/// Returns the rejection if the request would exceed the limits. An entity with no stored requests may send a request
+/// of any size.
 fn full(totals: &RequestTotals, octets: u64, limits: QueueLimits, owner: &str) -> Option<ResponsePrimitive> {
     let RequestTotals { entries, octets: octets_before, .. } = totals;
     let octets_after = octets_before.saturating_add(octets);
@@ -166,7 +167,7 @@ fn full(totals: &RequestTotals, octets: u64, limits: QueueLimits, owner: &str) -
     })
 }
 
-/// Updates the totals of a category by entries and octets that were added (the first of each pair) and removed.
+/// Updates the totals of a category. `entries` and `octets` are pairs of (added, removed).
 fn update_category_totals<V: TreeView>(
     writer: &mut Writer<'_, V>,
     place: &Path,
@@ -207,7 +208,7 @@ impl Totals {
         })
     }
 
-    /// Writes the totals after entries and octets were added (the first of each pair) and removed.
+    /// Writes the updated totals. `entries` and `octets` are pairs of (added, removed).
     fn write_updated<V: TreeView>(
         self,
         writer: &mut Writer<'_, V>,

@@ -33,7 +33,7 @@ pub(super) fn delete<V: TreeView>(
         if let Err(refusal) = conditions::for_write(conditions, &represent::etag(&resource), modified) {
             return Ok(Err(refusal));
         }
-        // A subscriber that deletes its subscription needs neither a final notify nor those still waiting.
+        // A subscriber that deletes its subscription needs neither a final notification nor the pending ones.
         if resource.representation.resource_type == ResourceType::Subscription {
             subscription::end(writer, &resource, None)?;
         } else {

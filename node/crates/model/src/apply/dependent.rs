@@ -1,4 +1,4 @@
-//! Dependents of accessRights and their holders: shards that check their subscriptions after a change
+//! Dependent shards of accessRights and permission holders, which recheck their subscriptions after a change
 //! (docs/standard/procedures.md 8.5).
 
 use super::{Answer, queue, writer::Writer};
@@ -12,7 +12,8 @@ use crate::{
 };
 use std::ops::ControlFlow;
 
-/// Records a dependent. It is told at once, because the resource may have changed since its shard read it. Idempotent.
+/// Records a dependent and notifies it immediately, because the resource may have changed since its shard read it.
+/// Idempotent.
 pub(super) fn add<V: TreeView>(writer: &mut Writer<'_, V>, dependent: &Dependent) -> Answer<V> {
     let queue = dependent.queue();
     if writer.tree().pointer(&Key::outbox_next(&queue))?.is_none() {
@@ -21,7 +22,7 @@ pub(super) fn add<V: TreeView>(writer: &mut Writer<'_, V>, dependent: &Dependent
     Ok(Ok(ResponsePrimitive::status(StatusCode::Ok)))
 }
 
-/// Tells the dependents of a resource that was created, updated or deleted, unless the change cannot matter to them.
+/// Notifies the dependents of a resource that was created, updated or deleted, unless the change cannot affect them.
 pub(super) fn tell_all<V: TreeView>(
     writer: &mut Writer<'_, V>,
     before: Option<&Resource>,
@@ -57,7 +58,7 @@ pub(super) fn tell_all<V: TreeView>(
     queues.iter().try_for_each(|queue| tell(writer, queue))
 }
 
-/// Returns the attributes that decide who may read what an accessRight governs.
+/// Returns the attributes that determine who may read the resources that an accessRight governs.
 fn decisive_attributes(of: ResourceType) -> &'static [&'static str] {
     match of {
         ResourceType::AccessRight => &["permissions", "selfPermissions", extra::RULES, extra::SELF_RULES],
@@ -67,8 +68,8 @@ fn decisive_attributes(of: ResourceType) -> &'static [&'static str] {
     }
 }
 
-/// Queues an entry for the courier. It replaces a waiting one, so that an acknowledgement of the older entry cannot
-/// remove the newer one.
+/// Queues an entry for the dispatcher. The entry replaces any pending one, so that an acknowledgment of the older entry
+/// cannot remove the newer one.
 fn tell<V: TreeView>(writer: &mut Writer<'_, V>, queue: &Path) -> Result<(), V::Error> {
     queue::remove_until(writer, queue, u64::MAX)?;
     queue::enqueue(writer, queue, Message::RightChanged, None)

@@ -21,7 +21,7 @@ pub(super) fn execute<V: TreeView>(
     match execution {
         Execution::Command { path, representation } => {
             let response = create::create(writer, entity, path, representation, NotifyMedia::default())?;
-            // The command has only started; an issuer that wants to know its end subscribes to the execInstance.
+            // The command has only started; an issuer that wants the result subscribes to the execInstance.
             Ok(response.map(|response| ResponsePrimitive { status: StatusCode::Accepted, ..response }))
         }
         Execution::Cancel { path } => cancel(writer, path),
@@ -29,7 +29,7 @@ pub(super) fn execute<V: TreeView>(
     }
 }
 
-/// Cancels a running execInstance; a finished one cannot be cancelled.
+/// Cancels a running execInstance; a finished one cannot be canceled.
 fn cancel<V: TreeView>(writer: &mut Writer<'_, V>, path: &Path) -> Answer<V> {
     let mut instance = match writer.tree().resource(path)? {
         Some(found) if found.representation.resource_type == ResourceType::ExecInstance => found,
@@ -48,7 +48,7 @@ fn cancel<V: TreeView>(writer: &mut Writer<'_, V>, path: &Path) -> Answer<V> {
     Ok(Ok(writer.response_with(StatusCode::Ok, &instance)))
 }
 
-/// Starts an action. The resource above it reports the action, with no progress yet.
+/// Starts an action. The parent resource reports the action, with a progress of 0.
 fn begin<V: TreeView>(writer: &mut Writer<'_, V>, path: &Path, attribute: &'static str) -> Answer<V> {
     if writer.tree().resource(path)?.is_none() {
         return Ok(Err(Refusal::not_found()));

@@ -1,5 +1,5 @@
-//! Expire: removes what has expired, a bounded number of changes at a time (docs/standard/procedures.md 1.8, 5.2 step
-//! 7).
+//! Expire: removes expired data, with a bounded number of changes per command (docs/standard/procedures.md 1.8, 5.2
+//! step 7).
 
 use super::{
     Answer, Effect, deferred, delete,
@@ -17,17 +17,17 @@ use crate::{
 };
 use std::ops::ControlFlow;
 
-/// Maximum number of entries of the expiry index that one command reads.
+/// Maximum number of expiry index entries that one command reads.
 const DUE_MAX: usize = 256;
 /// Number of changes after which a command starts no further deletion. A resource is always deleted whole, with
 /// everything below it.
 const CHANGES_MAX: usize = 4096;
-/// Longest delay in forgetting a silent session, milliseconds. The leader's timer is exact, but an election takes
-/// seconds.
+/// Maximum expected delay in expiring an idle session, in milliseconds. The leader's timer is exact, but an election
+/// takes seconds.
 const LATE_MS: i64 = 60_000;
 
-/// Deletes expired resources, evicts old instances, forgets silent sessions. `Effect::Due` gives the time of the next
-/// `Expire`: at once if something was left.
+/// Deletes expired resources, evicts old instances and expires idle sessions. `Effect::Due` gives the time of the next
+/// `Expire`, which is due immediately if work remains.
 pub(super) fn expire<V: TreeView>(writer: &mut Writer<'_, V>) -> Answer<V> {
     let mut due = Vec::new();
     let mut corrupt = None;
@@ -107,7 +107,7 @@ fn expire_one<V: TreeView>(writer: &mut Writer<'_, V>, at: Timestamp, path: &Pat
         }
         _ => {
             writer.staged.delete(Key::due(at, path));
-            // Only an instance that has a time of its own has an entry, which goes with it.
+            // Only an instance with its own expiration time has an index entry, which is deleted with the instance.
             if let Some((container, id)) = address::in_container(path) {
                 delete::delete_instance(writer, &container, id, &Conditions::default())?.ok();
             }
@@ -116,11 +116,11 @@ fn expire_one<V: TreeView>(writer: &mut Writer<'_, V>, at: Timestamp, path: &Pat
     }
 }
 
-/// Forgets silent sessions with their replies, within the bound; a session is deleted after its last reply.
+/// Deletes idle sessions and their replies, up to `CHANGES_MAX` changes. A session is deleted after its last reply.
 ///
-/// A session that should have been forgotten long ago was not really silent for so long: a leader with a clock ahead
-/// took over, and clients are repeating requests that the former leader did not answer. Such a session's silence is
-/// counted from this moment.
+/// A session that is long overdue has not really been idle for that long: a leader with a fast clock took over, and
+/// clients are retrying requests to which the former leader did not respond. The idle time of such a session restarts
+/// now.
 fn forget_sessions<V: TreeView>(writer: &mut Writer<'_, V>) -> Result<(), V::Error> {
     for (session, forgotten_at) in sessions(&writer.staged)? {
         if forgotten_at > writer.at {
@@ -140,7 +140,7 @@ fn forget_sessions<V: TreeView>(writer: &mut Writer<'_, V>) -> Result<(), V::Err
     Ok(())
 }
 
-/// Returns the shard's sessions, one for each client process, and when each is forgotten.
+/// Returns the shard's sessions, one for each client process, with their expiration times.
 fn sessions<V: TreeView>(view: &V) -> Result<Vec<(u64, Timestamp)>, V::Error> {
     let mut sessions = Vec::new();
     let mut corrupt = None;

@@ -1,4 +1,4 @@
-//! Changes of single members of a group; an UPDATE of the whole group is in `update` (docs/standard/procedures.md 9).
+//! Changes to individual group members; an UPDATE of the whole group is in `update` (docs/standard/procedures.md 9).
 
 use super::{Answer, update, writer::Writer};
 use crate::{
@@ -10,7 +10,7 @@ use crate::{
 };
 use std::collections::BTreeSet;
 
-/// Replaces the members and answers with the resulting list.
+/// Replaces the members and responds with the resulting list.
 pub(super) fn update_members<V: TreeView>(
     writer: &mut Writer<'_, V>,
     path: &Path,
@@ -44,15 +44,14 @@ fn addressed_group<V: TreeView>(
     }))
 }
 
-/// A new member after the checks.
+/// A validated new member.
 pub(super) struct NewMember<'a> {
     pub(super) member: &'a str,
     pub(super) member_type: Option<&'a str>,
     pub(super) validated: bool,
 }
 
-/// Adds a member and answers with the address of the entry. The group may have other members by now than when it was
-/// checked.
+/// Adds a member and responds with the address of the entry. The group's members may have changed since validation.
 pub(super) fn add_member<V: TreeView>(
     writer: &mut Writer<'_, V>,
     path: &Path,
@@ -82,7 +81,7 @@ pub(super) fn add_member<V: TreeView>(
     }))
 }
 
-/// Removes members. Idempotent, also for a group that is gone.
+/// Removes members. Idempotent. Responds with STATUS_NOT_FOUND if the group no longer exists.
 pub(super) fn remove_members<V: TreeView>(
     writer: &mut Writer<'_, V>,
     path: &Path,

@@ -80,7 +80,7 @@ pub(super) fn evict<V: TreeView>(
     let mut next = Some(state.oldest);
     while let Some(sequence) = next {
         let Some(instance) = writer.tree().instance(container, sequence)? else {
-            // It was deleted by its id.
+            // The instance was deleted individually.
             next = first(writer, &Range::instances(container, sequence, state.next), false)?;
             continue;
         };
@@ -101,7 +101,7 @@ pub(super) fn evict<V: TreeView>(
     Ok(removals.len())
 }
 
-/// Removes one instance, at any place in the order.
+/// Removes one instance, at any position.
 pub(super) fn take<V: TreeView>(
     writer: &mut Writer<'_, V>,
     container: &Path,
@@ -123,7 +123,7 @@ pub(super) fn take<V: TreeView>(
     Ok(())
 }
 
-/// Returns the sequence of the first instance in a range.
+/// Returns the sequence number of the first instance in a range.
 fn first<V: TreeView>(writer: &Writer<'_, V>, range: &Range, reverse: bool) -> Result<Option<u64>, V::Error> {
     let mut sequence = None;
     writer.staged.scan(range, reverse, &mut |key, _| {

@@ -1,17 +1,19 @@
-//! The place of a new instance in the order of measurement (`late`).
+//! The position of a new instance in measurement order (`late`).
 //!
-//! A container whose instances have no times of their own has no such order: it is that of arrival, and costs nothing.
+//! If no instance in a container has measurement times, measurement order equals arrival order and is not tracked.
 
 use crate::{Timestamp, late_group::LateGroup, readings::MeasuredSpan, record::InstancesState};
 
-/// Adds an instance to the order. Returns the newest reading on time if the instance is late.
+/// Adds an instance to the order. If the instance is late, returns the time of the newest reading that arrived in
+/// order.
 pub(super) fn place(
     state: &mut InstancesState,
     span: Option<MeasuredSpan>,
     created: Timestamp,
 ) -> Option<Timestamp> {
     let newest = match state.newest_reading {
-        // The first one with times of its own. All others count at their creationTime, which is not later than this.
+        // The first instance with measurement times. All others count at their creationTime, which is not later than
+        // `last_modified_time`.
         None if span.is_some() && state.count > 0 => Some(state.last_modified_time),
         newest => newest,
     };

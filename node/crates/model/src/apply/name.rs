@@ -1,4 +1,4 @@
-//! Names of oneM2M, which are unique among all siblings whatever their type (docs/standard/onem2m/requests.md 1).
+//! oneM2M resource names, which are unique among siblings of all types (docs/standard/onem2m/requests.md 1).
 
 use super::{Answer, writer::Writer};
 use crate::{
@@ -8,7 +8,7 @@ use crate::{
     record::{NameClaim, Record},
 };
 
-/// Claims a name below CSEBase. Idempotent by its token.
+/// Reserves a name below CSEBase. Idempotent for the same token.
 pub(super) fn claim<V: TreeView>(
     writer: &mut Writer<'_, V>,
     name: &str,
@@ -26,7 +26,7 @@ pub(super) fn claim<V: TreeView>(
     Ok(Ok(ResponsePrimitive::status(StatusCode::Ok)))
 }
 
-/// Frees a name, unless another claim has it by now.
+/// Releases a name, unless another reservation now holds it.
 pub(super) fn release<V: TreeView>(writer: &mut Writer<'_, V>, name: &str, token: u64) -> Answer<V> {
     if claim::find(&writer.staged, name)?.is_some_and(|claim| claim.token == token) {
         writer.staged.delete(Key::claim(&claim::place(name)));
@@ -34,7 +34,7 @@ pub(super) fn release<V: TreeView>(writer: &mut Writer<'_, V>, name: &str, token
     Ok(Ok(ResponsePrimitive::status(StatusCode::Ok)))
 }
 
-/// Refuses a resource that oneM2M creates if a sibling in the same subtree has its name, and a second polling channel.
+/// Rejects a new oneM2M resource if a sibling in the same subtree has its name, or if it is a second polling channel.
 pub(super) fn check_siblings<V: TreeView>(
     writer: &Writer<'_, V>,
     path: &Path,

@@ -1,4 +1,4 @@
-//! UPDATE as oneM2M has it: only the attributes that it names change (docs/standard/onem2m/resources.md 1).
+//! oneM2M UPDATE, which changes only the attributes in the request (docs/standard/onem2m/resources.md 1).
 
 use super::{Answer, subscription::event, update, writer::Writer};
 use crate::{
@@ -8,7 +8,7 @@ use crate::{
     tables::Category,
 };
 
-/// Sets the attributes, and removes those whose value is [`Value::Empty`]. Answers with the view of the resource.
+/// Sets the attributes, and removes those whose value is [`Value::Empty`]. Responds with the view of the resource.
 pub(super) fn patch<V: TreeView>(
     writer: &mut Writer<'_, V>,
     path: &Path,
@@ -33,7 +33,8 @@ pub(super) fn patch<V: TreeView>(
     Ok(Ok(ResponsePrimitive { body, ..ResponsePrimitive::status(StatusCode::Ok) }))
 }
 
-/// Gives the collections of a resource its new policies. oneM2M does not see them, and they decide who creates a child.
+/// Copies a resource's new policies to its collections. The collections are invisible to oneM2M, but determine who may
+/// create a child.
 fn govern_collections<V: TreeView>(
     writer: &mut Writer<'_, V>,
     resource: &Resource,

@@ -1,4 +1,4 @@
-//! Queues of the outbox: adding, replacing and removing entries.
+//! Outbox queues: adding, replacing and removing entries.
 
 use super::{Effect, writer::Writer};
 use crate::{
@@ -9,9 +9,9 @@ use crate::{
     waiting,
 };
 
-/// Returns the first sequence for a queue without a counter. It is derived from the time, so that a queue that was
-/// removed and created again does not reuse sequences: a late acknowledgement for the old queue must not remove entries
-/// of the new one. A queue gets fewer than 1024 entries a millisecond over its life, so a later start is always ahead.
+/// Returns the first sequence number for a queue without a counter. The number is derived from the time, so that a
+/// recreated queue does not reuse numbers: a late acknowledgment for the old queue must not remove entries of the new
+/// one. A queue averages fewer than 1024 entries per millisecond, so a later queue always starts higher.
 pub(super) fn first_sequence(at: Timestamp) -> u64 {
     u64::try_from(at.0).unwrap_or(0).saturating_mul(1024).saturating_add(1)
 }
@@ -34,14 +34,14 @@ pub(super) fn enqueue<V: TreeView>(
     Ok(())
 }
 
-/// Writes an entry under the next sequence, which no entry has had.
+/// Writes an entry under the next sequence number, which has never been used.
 fn append<V: TreeView>(writer: &mut Writer<'_, V>, entry: OutboxEntry) {
     writer.staged.put(Key::outbox_next(&entry.queue), Record::Pointer(entry.sequence + 1));
     writer.staged.put_new(Key::outbox(&entry.queue, entry.sequence), Record::Outbox(entry));
 }
 
 /// Replaces the message of the newest entry and keeps the entry's age. If the newest entry is also the head, it may be
-/// under delivery: the message then gets a new sequence, so that the acknowledgement of the old one does not remove it.
+/// in flight, so the message gets a new sequence number that the acknowledgment of the old message does not cover.
 pub(super) fn replace<V: TreeView>(
     writer: &mut Writer<'_, V>,
     last: OutboxEntry,
@@ -61,7 +61,7 @@ pub(super) fn replace<V: TreeView>(
     Ok(())
 }
 
-/// Removes the entries up to and including a sequence; returns true if any are left.
+/// Removes the entries up to and including a sequence number; returns true if any are left.
 pub(super) fn remove_until<V: TreeView>(
     writer: &mut Writer<'_, V>,
     queue: &Path,

@@ -1,8 +1,8 @@
-//! The reply table (decision 3): a request is applied once and gets the same answer however often it is sent.
+//! The reply table (decision 3): a request is applied once, and every retry gets the same response.
 //!
-//! Each write puts one small session record. Its `highest` saves the look-up of replies that cannot exist. A request
-//! that arrives after later ones changes neither number, and updates `last_used` only if that is a minute old. A
-//! session may therefore be forgotten up to a minute late, but never early.
+//! Each write stores one small session record, whose `highest` avoids lookups of replies that cannot exist. A request
+//! that arrives out of order changes neither `highest` nor `acked_below`, and updates `last_used` only if that is a
+//! minute old. A session may therefore expire up to a minute late, but never early.
 
 use super::{Effect, writer::Writer};
 use crate::{
@@ -13,9 +13,9 @@ use crate::{
 use bytes::Bytes;
 use std::ops::ControlFlow;
 
-/// Time for which a silent session is remembered, milliseconds.
+/// Time for which an idle session is kept, in milliseconds.
 const SILENCE_MS: i64 = 15 * 60_000;
-/// Age at which a session's `last_used` is written again, milliseconds.
+/// Age at which a session's `last_used` is refreshed, in milliseconds.
 const STALE_MS: i64 = 60_000;
 /// Maximum number of replies that one command deletes. The recorded watermark advances only as far as replies were
 /// deleted.
@@ -27,9 +27,9 @@ const UNSEEN_MAX: u64 = 4_096;
 pub(super) enum ReplyLookup {
     /// Never applied.
     First,
-    /// Applied; the encoded answer.
+    /// Applied; holds the encoded response.
     Recorded(Bytes),
-    /// Applied, and the client has confirmed the answer.
+    /// Applied, and the client has acknowledged the response.
     Forgotten,
 }
 
@@ -40,7 +40,7 @@ pub(super) fn recall<V: TreeView>(view: &V, id: RequestId) -> Result<ReplyLookup
     }
     let acked_below = match session(view, id.session)? {
         Some(SessionRecord { highest, acked_below, .. }) if id.sequence <= highest => acked_below,
-        // The usual case: no sequence this high was ever applied.
+        // The usual case: no sequence number this high was ever applied.
         _ => return Ok(ReplyLookup::First),
     };
     let key = Key::reply(id.session, id.sequence);
@@ -52,7 +52,7 @@ pub(super) fn recall<V: TreeView>(view: &V, id: RequestId) -> Result<ReplyLookup
     }
 }
 
-/// Returns the recorded answer of a request that was applied before, encoded.
+/// Returns the encoded response to a request that was already applied.
 ///
 /// # Errors
 /// This replica cannot read its own state and must stop.
@@ -63,8 +63,8 @@ pub fn recorded<V: TreeView>(view: &V, id: RequestId) -> Result<Option<Bytes>, V
     })
 }
 
-/// Keeps the session alive and deletes the replies that its client has confirmed. Returns the key for the reply to
-/// record.
+/// Keeps the session alive and deletes the replies that its client has acknowledged. Returns the key under which to
+/// store the new reply.
 pub(super) fn remember<V: TreeView>(
     writer: &mut Writer<'_, V>,
     id: RequestId,
@@ -75,7 +75,7 @@ pub(super) fn remember<V: TreeView>(
     let record = session(&writer.staged, id.session)?;
     let SessionRecord { last_used, acked_below, highest } =
         record.unwrap_or(SessionRecord { last_used: writer.at, acked_below: 0, highest: 0 });
-    // The client still waits for the answer to this request, whatever its `acked_below` says.
+    // The client is still waiting for the response to this request, regardless of its `acked_below`.
     let watermark = id.acked_below.min(id.sequence);
     let reached = if watermark > acked_below {
         forget(writer, id.session, acked_below, watermark)?
@@ -94,7 +94,7 @@ pub(super) fn remember<V: TreeView>(
     Ok(Some(Key::reply(id.session, id.sequence)))
 }
 
-/// Sets a session's last use to the present time.
+/// Restarts a session's idle time.
 pub(super) fn begin_silence<V: TreeView>(writer: &mut Writer<'_, V>, id: u64) -> Result<(), V::Error> {
     if let Some(SessionRecord { acked_below, highest, .. }) = session(&writer.staged, id)? {
         let record = Record::Session { last_used: writer.at, acked_below, highest };
@@ -103,21 +103,21 @@ pub(super) fn begin_silence<V: TreeView>(writer: &mut Writer<'_, V>, id: u64) ->
     Ok(())
 }
 
-/// Returns when a session is forgotten that was last used at this time.
+/// Returns the expiration time of a session that was last used at this time.
 pub(super) fn forgotten_at(last_used: Timestamp) -> Timestamp {
     Timestamp(last_used.0.saturating_add(SILENCE_MS + STALE_MS))
 }
 
-/// Deletes the replies `from <= sequence < to`, the oldest first, up to `FORGET_MAX`; returns the sequence below which
-/// none is left.
+/// Deletes the replies `from <= sequence < to`, oldest first, up to `FORGET_MAX`. Returns the sequence number below
+/// which no reply is left.
 pub(super) fn forget<V: TreeView>(
     writer: &mut Writer<'_, V>,
     session: u64,
     from: u64,
     to: u64,
 ) -> Result<u64, V::Error> {
-    // Under steady load nearly all of them exist. They are deleted unseen: a scan costs more than deleting a missing
-    // key.
+    // Under steady load nearly all of these replies exist. They are deleted without being read, because a scan costs
+    // more than deleting a missing key.
     if to - from <= UNSEEN_MAX {
         let reached = to.min(from + FORGET_MAX as u64);
         for sequence in from..reached {

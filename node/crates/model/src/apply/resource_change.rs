@@ -1,8 +1,8 @@
-//! The content of notifies: what a change means for a subscription (docs/standard/procedures.md 8.3). A notify carries
-//! the result of a RETRIEVE of the subscribed-to resource with the subscription's filterCriteria.
+//! Notification content: the effect of a change on a subscription (docs/standard/procedures.md 8.3). A notification
+//! carries the result of a RETRIEVE of the subscribed-to resource with the subscription's filterCriteria.
 //!
-//! With an attributeAccessor it carries only the selected part, and only if that differs from its value before the
-//! command. If the accessor selects nothing any more, the subscription ends.
+//! With an attributeAccessor, a notification carries only the selected part, and is sent only if the command changed
+//! that part. If the accessor no longer selects anything, the subscription is terminated.
 
 use super::writer::{SubscriptionTarget, Writer};
 use crate::{
@@ -26,15 +26,15 @@ pub(super) enum ResourceChange<'a> {
 }
 
 /// The effect of a change on one subscription.
-#[allow(clippy::large_enum_variant)] // It is taken apart at once.
+#[allow(clippy::large_enum_variant)] // The value is destructured immediately.
 pub(super) enum NotifyDecision {
     Nothing,
     This(Notification),
-    /// The subscription ends with this status.
+    /// The subscription is terminated with this status.
     Over(StatusCode),
 }
 
-/// Returns the effect of a change on a subscription. The tree must show the change already.
+/// Returns the effect of a change on a subscription. The tree must already include the change.
 pub(super) fn notify_decision<V: TreeView>(
     writer: &Writer<'_, V>,
     watched: &SubscriptionTarget,
@@ -133,9 +133,9 @@ fn part<V: TreeView>(
     Ok(represent::part(whole, represent::accessor(accessor)).ok())
 }
 
-/// Represents the resource in its present state. contentInstances get the counters of all kept instances but list only
-/// the new one, because a notify carries what is new. Collections are shown without members: these are listed when the
-/// notify is delivered.
+/// Returns the current representation of the resource. For contentInstances, the counters cover all stored instances
+/// but only the new instance is listed, because a notification carries only new data. Collections have no members here;
+/// the members are listed at delivery time.
 fn represent_target(
     scl: &Scl,
     watched: &SubscriptionTarget,
@@ -153,14 +153,14 @@ fn represent_target(
     }
 }
 
-/// Returns true if a notify lists the resource's members. Those of a root collection are in all shards, so its notifies
-/// omit them.
+/// Returns true if a notification lists the resource's members. The members of a root collection are spread over all
+/// shards, so its notifications omit them.
 fn lists_members(resource: &Resource) -> bool {
     represent::lists_members(resource.representation.resource_type)
         && resource.path.root_collection().is_none()
 }
 
-/// Returns true if this attribute lists members, which are only read when the notify is delivered.
+/// Returns true if this attribute lists members, which are read only when the notification is delivered.
 fn is_listed(watched: &SubscriptionTarget, name: &str) -> bool {
     let SubscriptionTarget::Resource(resource) = watched else { return false };
     let attribute = resource.representation.resource_type.attribute(name);

@@ -14,7 +14,7 @@ pub(super) struct WriteSet<'a, V> {
     changes: BTreeMap<Key, PendingChange>,
 }
 
-// Nearly all are puts.
+// Nearly all changes are puts, so boxing would save little.
 #[allow(clippy::large_enum_variant)]
 enum PendingChange {
     Put { record: Record, new: bool },

@@ -1,13 +1,14 @@
-//! Subscriptions: their creation, their end, and the notifies that a change causes (docs/standard/procedures.md 8).
+//! Subscriptions: their creation, their termination, and the notifications that a change causes
+//! (docs/standard/procedures.md 8).
 //!
-//! The courier checks before each delivery that the subscriber may still read, and keeps the time between notifies.
-//! This module queues every change, within the bounds of the queue:
+//! The dispatcher checks before each delivery that the subscriber still has read permission, and enforces the interval
+//! between notifications. This module queues every change, within the queue's limits:
 //!
-//! - If the subscription asks for time between its notifies (minimalTimeBetweenNotifications, delayTolerance), and
-//!   always above `STATES_MAX` entries, only the newest state waits: it replaces the previous one.
-//! - New instances are not states: each one is notified. Above `COPIES_MAX` entries they are queued by reference, up to
-//!   a full notify in one entry.
-//! - A subscription that still reaches `ENTRIES_MAX` entries ends, with one last entry that says so.
+//! - If the subscription specifies a delay (minimalTimeBetweenNotifications, delayTolerance), and always above
+//!   `STATES_MAX` entries, states are coalesced: the newest replaces the previous one.
+//! - New instances are never dropped by coalescing. Above `COPIES_MAX` entries they are queued by reference, up to a
+//!   full notification per entry.
+//! - A subscription that still reaches `ENTRIES_MAX` entries is terminated, and a final entry reports this.
 
 pub(super) mod event;
 
@@ -28,8 +29,8 @@ use crate::{
 
 pub(super) use super::resource_change::ResourceChange;
 
-/// Queues a notify for every subscription on this path whose criteria select the change. The tree must show the change
-/// already. Without subscriptions this costs one read.
+/// Queues a notification for every subscription on this path whose criteria select the change. The tree must already
+/// include the change. Without subscriptions this costs one read.
 pub(super) fn notify<V: TreeView>(
     writer: &mut Writer<'_, V>,
     path: &Path,
@@ -49,7 +50,7 @@ pub(super) fn notify<V: TreeView>(
     Ok(())
 }
 
-/// Counts a new subscription and queues its first notify, unless its criteria exclude the present state.
+/// Counts a new subscription and queues its first notification, unless its criteria exclude the current state.
 pub(super) fn begin<V: TreeView>(
     writer: &mut Writer<'_, V>,
     subscription: &Resource,
@@ -66,7 +67,7 @@ pub(super) fn begin<V: TreeView>(
     }
 }
 
-/// Removes a subscription. With a status, a final notify is queued; without one, the queue is removed and the
+/// Removes a subscription. With a status, a final notification is queued; without one, the queue is removed and the
 /// subscriber is not notified.
 pub(super) fn end<V: TreeView>(
     writer: &mut Writer<'_, V>,
@@ -86,7 +87,8 @@ pub(super) fn end<V: TreeView>(
     if let Some(watched) = watched_path(path) {
         writer.count_subscription(&watched, false)?;
     }
-    // Only a DELETE is an event: a change must not end, by way of another subscription, one that it is still telling.
+    // Only a DELETE raises an event. Otherwise, through another subscription, a change could terminate a subscription
+    // for which it is still queuing events.
     if last.is_none() {
         event::child(writer, EventKind::ChildDeleted, subscription)?;
     }
@@ -95,7 +97,7 @@ pub(super) fn end<V: TreeView>(
             forget_right(writer, path)?;
             event::farewell(writer, subscription, last)
         }
-        // The subscriber may no longer read the waiting notifies.
+        // The subscriber is no longer allowed to read the pending notifications.
         Some(status @ StatusCode::PermissionDenied) => {
             queue::remove_until(writer, path, u64::MAX)?;
             farewell(writer, subscription, status)
@@ -119,8 +121,8 @@ fn forget_right<V: TreeView>(writer: &mut Writer<'_, V>, subscription: &Path) ->
     Ok(())
 }
 
-/// Updates the index after another accessRight came to govern the resource at this path and the collections below it
-/// that have no accessRightID of their own.
+/// Updates the index after a change of the accessRight that governs the resource at this path and those of its
+/// collections that have no accessRightID.
 pub(super) fn governed_anew<V: TreeView>(writer: &mut Writer<'_, V>, path: &Path) -> Result<(), V::Error> {
     for watched in [path.clone(), path.child(INSTANCES), path.child(EXEC_INSTANCES)] {
         let count = match writer.subscription_target(&watched)? {
@@ -142,7 +144,7 @@ pub(super) fn governed_anew<V: TreeView>(writer: &mut Writer<'_, V>, path: &Path
     Ok(())
 }
 
-/// Returns the entries of a subscription under the accessRights that govern the watched resource.
+/// Returns a subscription's index keys under the accessRights that govern the subscribed-to resource.
 fn right_entries<V: TreeView>(tree: &Tree<'_, V>, subscription: &Path) -> Result<Vec<Key>, V::Error> {
     // `<watched>/subscriptions/<s>`
     let Some(watched) = subscription.parent().and_then(|collection| collection.parent()) else {
@@ -152,8 +154,8 @@ fn right_entries<V: TreeView>(tree: &Tree<'_, V>, subscription: &Path) -> Result
     Ok(rights.iter().map(|right| Key::index(Term::Governs(right), subscription)).collect())
 }
 
-/// Queues the final notify. The queue has room for one entry above `ENTRIES_MAX`; if subscriptions are repeatedly
-/// created and deleted while nobody empties the queue, no further entries are added.
+/// Queues the final notification. The queue allows one entry above `ENTRIES_MAX`; if subscriptions are repeatedly
+/// created and deleted while the queue is not drained, no further entries are added.
 pub(super) fn farewell<V: TreeView>(
     writer: &mut Writer<'_, V>,
     subscription: &Resource,
@@ -174,8 +176,8 @@ pub(super) fn farewell<V: TreeView>(
     enqueue(writer, subscription, last)
 }
 
-/// EndSubscription: ends a subscription because its contact refuses for good or its creator may no longer read.
-/// Idempotent.
+/// EndSubscription: terminates a subscription because its contact permanently rejects notifications or its creator has
+/// lost read permission. Idempotent.
 pub(super) fn end_subscription<V: TreeView>(
     writer: &mut Writer<'_, V>,
     path: &Path,
@@ -207,7 +209,7 @@ fn tell<V: TreeView>(
     }
 }
 
-/// Queues a notify, or replaces the newest waiting one if the new one makes it superfluous.
+/// Queues a notification, or replaces the newest pending one if the new one supersedes it.
 fn promise<V: TreeView>(
     writer: &mut Writer<'_, V>,
     subscription: &Resource,
@@ -237,7 +239,7 @@ fn promise<V: TreeView>(
     enqueue(writer, subscription, notification)
 }
 
-/// Returns true if notifies may be held back and combined.
+/// Returns true if notifications may be delayed and coalesced.
 fn waits(subscription: &Resource) -> bool {
     let least = subscription.representation.long("minimalTimeBetweenNotifications");
     least.is_some_and(|ms| ms > 0) || tolerance(subscription).is_some()
@@ -271,7 +273,7 @@ fn notify_of(hops: u32, subscription: &Resource, notification: Notification) -> 
     }
 }
 
-/// Returns the path that a subscription watches; `None` for an aggregation, which watches nothing.
+/// Returns the path of the subscribed-to resource; `None` for an aggregation, which has none.
 fn watched_path(subscription: &Path) -> Option<Path> {
     if aggregation::is_aggregation(subscription) {
         return None;

@@ -18,11 +18,11 @@ use crate::{
     tables::Mode,
 };
 
-/// Replaces the RW attributes; an optional one that is absent is removed. Attributes that only the SCL writes are kept,
-/// unless the leader added a new value. Attributes that every response must have are kept too, as the leader knows no
-/// default for them.
+/// Replaces the RW attributes; an absent optional attribute is removed. Attributes that only the SCL writes are kept,
+/// unless the leader added a new value. Attributes that are mandatory in responses are also kept, because the leader
+/// has no default for them.
 ///
-/// The answer omits the lists of members, because only a RETRIEVE should pay for reading them. An empty list would mean
+/// The response omits the member lists, because only a RETRIEVE should pay for reading them. An empty list would mean
 /// that there are no members.
 pub(super) fn update<V: TreeView>(
     writer: &mut Writer<'_, V>,
@@ -60,7 +60,7 @@ pub(super) fn update<V: TreeView>(
     Ok(Ok(response))
 }
 
-/// Replaces one attribute and answers with its value, which may have been negotiated.
+/// Replaces one attribute and responds with its value, which may have been negotiated.
 pub(super) fn update_attribute<V: TreeView>(
     writer: &mut Writer<'_, V>,
     path: &Path,
@@ -85,9 +85,9 @@ pub(super) fn update_attribute<V: TreeView>(
     Ok(Ok(response))
 }
 
-/// Sets currentNrOfMembers and memberTypeValidated of a group. The result of a check is in the command
-/// (`memberTypeValidated`). Without it new members count as unchecked, unless there is nothing to check: no members, or
-/// any type allowed.
+/// Sets currentNrOfMembers and memberTypeValidated of a group. The command carries the validation result
+/// (`memberTypeValidated`). Without it, new members count as not validated, unless the group is empty or allows any
+/// type.
 pub(super) fn count_members(group: &mut Representation, before: Option<(&Representation, Option<Value>)>) {
     if group.resource_type != ResourceType::Group {
         return;
@@ -108,7 +108,7 @@ pub(super) fn count_members(group: &mut Representation, before: Option<(&Represe
     group.set("memberTypeValidated", validated);
 }
 
-/// Changes one attribute at an accessor. The answer to an added entry has its address.
+/// Changes one attribute at an accessor. If an entry is added, the response contains its address.
 pub(super) fn edit_attribute<V: TreeView>(
     writer: &mut Writer<'_, V>,
     path: &Path,
@@ -134,7 +134,7 @@ pub(super) fn edit_attribute<V: TreeView>(
         Some(value) => after.representation.set(attribute, value),
         None => drop(after.representation.remove(attribute)),
     }
-    // Removing members does not change the result of the check for the others.
+    // Removing members does not change the validation result for the others.
     let validated =
         before.representation.get("memberTypeValidated").filter(|_| *edit == Edit::Remove).cloned();
     count_members(&mut after.representation, Some((&before.representation, validated)));
@@ -173,7 +173,7 @@ pub(super) fn addressed_resource<V: TreeView>(
     Ok(check.map(|()| resource))
 }
 
-/// Attributes of ETSI M2M, and the extras that say the same in more detail.
+/// ETSI M2M attributes, each with the oneM2M-only attributes that hold the same information in more detail.
 const DETAILS: [(&str, &[&str]); 5] = [
     ("accessRightID", &[extra::POLICIES]),
     ("membersContentAccessRightID", &[extra::MEMBER_POLICIES]),
@@ -182,7 +182,7 @@ const DETAILS: [(&str, &[&str]); 5] = [
     ("aPoC", &["poa", "rr"]),
 ];
 
-/// Writes a resource that ETSI M2M has changed. A new value replaces what oneM2M has said about the same.
+/// Writes a resource that an ETSI M2M request changed. A changed attribute discards its oneM2M-only counterparts.
 pub(super) fn write<V: TreeView>(
     writer: &mut Writer<'_, V>,
     before: &Resource,
@@ -196,7 +196,7 @@ pub(super) fn write<V: TreeView>(
     write_named(writer, before, after, &[])
 }
 
-/// Writes the changed resource and everything that follows from the change. `named`: see [`event::updated`].
+/// Writes the changed resource and applies the side effects of the change. `named`: see [`event::updated`].
 pub(super) fn write_named<V: TreeView>(
     writer: &mut Writer<'_, V>,
     before: &Resource,

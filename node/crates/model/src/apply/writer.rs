@@ -19,7 +19,7 @@ pub(super) struct Writer<'a, V> {
     pub(super) scl: &'a Scl,
     /// The entry's time.
     pub(super) at: Timestamp,
-    /// Length of the chain of notifies that led to the command.
+    /// Length of the notification chain that led to the command.
     pub(super) hops: u32,
     /// The trace context of the command.
     pub(super) trace: Option<Trace>,
@@ -49,7 +49,7 @@ impl SubscriptionTarget {
         Ok(tree.resource(path)?.map(SubscriptionTarget::Resource))
     }
 
-    /// Returns its path.
+    /// Returns the target's path.
     pub(super) fn path(&self) -> Path {
         match self {
             SubscriptionTarget::Resource(resource) => resource.path.clone(),
@@ -124,7 +124,8 @@ impl<'a, V: TreeView> Writer<'a, V> {
         self.staged.delete(Key::resource(&resource.path));
     }
 
-    /// Writes a new instance with its index entries; only late ones and those with searchStrings have any.
+    /// Writes a new instance with its index entries. Only instances that are late, have searchStrings or have their own
+    /// expiration time have any.
     pub(super) fn put_instance(&mut self, container: &Path, instance: Instance) {
         if !instance.search_strings.is_empty() {
             self.reindex(None, index::of_instance(container, &instance));
@@ -188,8 +189,8 @@ impl<'a, V: TreeView> Writer<'a, V> {
         SubscriptionTarget::at(&self.tree(), path)
     }
 
-    /// Adds a subscription to the count of the resource that it watches, or (`in_` false) subtracts it, if the resource
-    /// still exists.
+    /// Increments (`in_` is true) or decrements the subscription count of the subscribed-to resource, if that still
+    /// exists.
     pub(super) fn count_subscription(&mut self, path: &Path, in_: bool) -> Result<(), V::Error> {
         let count = |n: u32| if in_ { n.saturating_add(1) } else { n.saturating_sub(1) };
         match self.subscription_target(path)? {
@@ -216,7 +217,7 @@ impl<'a, V: TreeView> Writer<'a, V> {
         Ok(())
     }
 
-    /// Returns an answer with the present representation of a resource; a collection is shown without its members.
+    /// Returns a response with the current representation of a resource; a collection is shown without its members.
     pub(super) fn response_with(&self, status: StatusCode, resource: &Resource) -> ResponsePrimitive {
         ResponsePrimitive {
             body: Body::Representation(represent::resource(self.scl, resource, Vec::new())),
@@ -237,7 +238,7 @@ impl<'a, V: TreeView> Writer<'a, V> {
     }
 }
 
-/// Returns the time at which an instance expires, if oneM2M has given it one of its own, and its path.
+/// Returns the expiration time and the path of an instance, if it has its own oneM2M expiration time.
 pub(super) fn expiry(container: &Path, instance: &Instance) -> Option<(Timestamp, Path)> {
     instance.extras.iter().find_map(|(name, value)| match value {
         Value::Datetime(at) if *name == extra::EXPIRY => {

@@ -1,5 +1,5 @@
-//! Access rights (docs/standard/procedures.md 4; TS 102 921 10.3.2.5 to 10.3.2.7): the right that governs a resource,
-//! and its decisions.
+//! Access control (docs/standard/procedures.md 4; TS 102 921 10.3.2.5 to 10.3.2.7): the access right that governs a
+//! resource, and the decisions based on it.
 
 pub use crate::renamed::access::*;
 
@@ -23,7 +23,7 @@ mod rules;
 pub use explain::explain;
 pub use rules::Privileges;
 
-/// Maximum number of look-ups of permission holders in one decision; holders beyond them grant nothing.
+/// Maximum number of permission holder lookups in one decision; holders beyond this limit grant nothing.
 pub const HOLDERS_MAX: usize = 16;
 
 /// permissionFlags.
@@ -35,12 +35,12 @@ pub enum Flag {
     Discover,
     Delete,
     Create,
-    /// To send an application a notification by oneM2M. A permission gives it by having all five flags.
+    /// Allows sending a oneM2M notification to an application. A permission grants it by having all five flags.
     Notify,
 }
 
 impl Flag {
-    /// Returns its name in permissionFlags.
+    /// Returns the flag's name in permissionFlags.
     pub fn name(self) -> &'static str {
         match self {
             Flag::Read => "READ",
@@ -53,7 +53,7 @@ impl Flag {
     }
 }
 
-/// The right that decides about a resource (docs/standard/procedures.md 4.1).
+/// The access right that governs a resource (docs/standard/procedures.md 4.1).
 #[derive(Clone, PartialEq, Debug)]
 pub enum GoverningRight {
     /// The permissions of the accessRight at this URI; if it cannot be retrieved, the default right.
@@ -63,20 +63,20 @@ pub enum GoverningRight {
         /// Applies if that accessRight is not found.
         otherwise: DefaultRight,
     },
-    /// The policies that oneM2M has given a resource; one of them is enough. They are looked up like holders.
+    /// The oneM2M policies of a resource; access is granted if any of them grants it. They are looked up like holders.
     Policies {
-        /// Their addresses.
+        /// The addresses of the policies.
         uris: Vec<String>,
-        /// The half of each that decides.
+        /// The permission list that is evaluated in each policy.
         privileges: Privileges,
-        /// Applies if none of them is found.
+        /// Applies if none of the policies is found.
         otherwise: DefaultRight,
     },
     /// selfPermissions of an accessRight (the representation is that accessRight).
     SelfPermissions(Box<Representation>),
     /// The default access right (TS 102 921 10.3.2.7).
     Default(DefaultRight),
-    /// For a subscription of ETSI M2M: its creator may do everything; others may RETRIEVE it if they hold DELETE on the
+    /// For an ETSI M2M subscription: its creator has full access; others may RETRIEVE it if they hold DELETE on the
     /// subscribed-to resource.
     Creator {
         /// The creator.
@@ -92,22 +92,22 @@ pub enum GoverningRight {
         /// Applies if the collection has no accessRightID.
         otherwise: Box<GoverningRight>,
     },
-    /// Registration is open to everybody (docs/standard/procedures.md 2.1, 3.2).
+    /// Registration is open to everyone (docs/standard/procedures.md 2.1, 3.2).
     Everybody,
 }
 
-/// Entities admitted by the default access right; all others get NOT_FOUND.
+/// The entities that the default access right allows; all others get NOT_FOUND.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DefaultRight {
-    /// The owners, normalised: a registered SCL with its link, or an application. The SCL itself is always admitted.
+    /// The normalized owners: a registered SCL with its link, or an application. The SCL itself is always allowed.
     pub owners: Vec<Entity>,
-    /// For an announcement, and for a collection in which one is created: the sclBase of the announcing SCL. Its
-    /// applications are admitted too, because it announces in their names (docs/standard/procedures.md 10.1, 3b).
+    /// For an announcement, and for a collection in which one is created: the sclBase of the announcing SCL. That SCL's
+    /// applications are also allowed, because it announces on their behalf (docs/standard/procedures.md 10.1, 3b).
     pub announcer: Option<Entity>,
 }
 
 impl DefaultRight {
-    /// Returns a right that admits only the SCL itself.
+    /// Returns an access right that allows only the SCL itself.
     pub fn nobody() -> DefaultRight {
         DefaultRight { owners: Vec::new(), announcer: None }
     }
@@ -122,7 +122,7 @@ impl GoverningRight {
         }
     }
 
-    /// Returns the governing right once the root collection was looked up; `None`: it could not be retrieved.
+    /// Returns the governing access right, given the root collection (`None` if it could not be retrieved).
     #[must_use]
     pub fn with_collection(self, representation: Option<&Representation>) -> GoverningRight {
         let GoverningRight::RootCollection { otherwise, .. } = self else { return self };
@@ -145,7 +145,7 @@ impl GoverningRight {
         self
     }
 
-    /// Returns the URIs of all accessRights that decide.
+    /// Returns the URIs of all governing accessRights.
     pub fn access_right_uris(&self) -> &[String] {
         match self {
             GoverningRight::AccessRight { uri, .. } => std::slice::from_ref(uri),
@@ -165,9 +165,8 @@ impl GoverningRight {
     }
 }
 
-/// Decides without look-ups. `resolved` is the accessRight named by `governing`, or `None` if it could not be
-/// retrieved. Holders that would need a look-up (groups, registered SCLs) grant nothing here; [`decide_with`] looks
-/// them up.
+/// Decides without lookups. `resolved` is the accessRight named by `governing`, or `None` if it could not be retrieved.
+/// Holders that would need a lookup (groups, registered SCLs) grant nothing here; [`decide_with`] looks them up.
 pub fn decide(
     scl: &Scl,
     governing: &GoverningRight,
@@ -200,12 +199,12 @@ pub fn holders_here(scl: &Scl, access_right: &Representation) -> BTreeSet<Path> 
     paths
 }
 
-/// Returns true if an entity may know that a resource exists (docs/standard/sources.md D-26). DISCOVER is enough, and
-/// so is any other flag: such an entity is refused with STATUS_PERMISSION_DENIED, where a stranger gets
+/// Returns true if an entity may know that a resource exists (docs/standard/sources.md D-26). DISCOVER or any other
+/// flag is sufficient: such an entity is rejected with STATUS_PERMISSION_DENIED, while an entity without any flag gets
 /// STATUS_NOT_FOUND. Holders are looked up as in [`decide_with`].
 ///
 /// # Errors
-/// Those of `find`.
+/// Returns any error from `find`.
 pub fn is_visible<E>(
     scl: &Scl,
     governing: &GoverningRight,
@@ -216,11 +215,11 @@ pub fn is_visible<E>(
     Ok(judge(scl, governing, resolved, entity, Flag::Discover, find)?.tells_of_it())
 }
 
-/// Decides, and has `find` look up the holders. An error of `find` ends the decision; the caller fetches the missing
-/// resource and decides again.
+/// Decides, using `find` to look up the holders. An error from `find` aborts the decision; the caller fetches the
+/// missing resource and retries.
 ///
 /// # Errors
-/// Those of `find`.
+/// Returns any error from `find`.
 pub fn decide_with<E>(
     scl: &Scl,
     governing: &GoverningRight,
@@ -235,7 +234,7 @@ pub fn decide_with<E>(
 /// Decides like [`decide_with`], and also returns the reason.
 ///
 /// # Errors
-/// Those of `find`.
+/// Returns any error from `find`.
 pub fn judge<'a, E>(
     scl: &Scl,
     governing: &'a GoverningRight,
@@ -247,10 +246,10 @@ pub fn judge<'a, E>(
     judge_in(scl, governing, resolved, (entity, &Circumstances::default()), flag, find)
 }
 
-/// Decides like [`judge`] about a request in these circumstances. Without them no rule with conditions holds.
+/// Decides like [`judge`], with the request's context. Without `Circumstances`, conditional rules never match.
 ///
 /// # Errors
-/// Those of `find`.
+/// Returns any error from `find`.
 pub fn judge_in<'a, E>(
     scl: &Scl,
     governing: &'a GoverningRight,
@@ -265,7 +264,7 @@ pub fn judge_in<'a, E>(
     }
     let mut check = RightsCheck { scl, entity: &entity, circumstances, find, lookups_left: HOLDERS_MAX };
     let decision = check.decide(governing, resolved, flag)?;
-    // oneM2M requires CREATE and RETRIEVE for a new subscription (TS-0004 7.4.8.2.1). ETSI M2M asks for READ only.
+    // oneM2M requires CREATE and RETRIEVE for a new subscription (TS-0004 7.4.8.2.1). ETSI M2M requires only READ.
     let subscribes =
         flag == Flag::Create && matches!(circumstances.creation, Some((_, number::SUBSCRIPTION)));
     if !subscribes || decision.outcome.is_err() {
@@ -289,23 +288,23 @@ pub struct Decision<'a> {
 pub enum DecisionReason<'a> {
     /// The entity is this SCL.
     Scl,
-    /// Everybody is permitted.
+    /// Everyone is allowed.
     Everybody,
     /// The entity created the subscription.
     Creator,
-    /// The default right admits the entity.
+    /// The default access right allows the entity.
     Owner,
-    /// The default right does not admit the entity.
+    /// The default access right does not allow the entity.
     NoOwner,
     /// A permission that the entity holds; one with the needed flag, if there is any.
     Permission(&'a Struct, Holder<'a>),
     /// The entity holds no permission.
     NoHolder,
-    /// A rule of oneM2M allows it: its number, from 1.
+    /// The oneM2M rule with this number (starting at 1) allows the request.
     Rule(usize),
-    /// The policy at this address allows it.
+    /// The policy at this address allows the request.
     Policy(&'a str),
-    /// No rule of oneM2M allows it.
+    /// No oneM2M rule allows the request.
     NoRule,
 }
 
@@ -334,13 +333,13 @@ impl<'a> Decision<'a> {
         Decision { outcome: Ok(()), because }
     }
 
-    /// Refuses with NOT_FOUND, so that the entity does not learn that the resource exists.
+    /// Rejects with NOT_FOUND, so that the entity does not learn that the resource exists.
     fn hidden(because: DecisionReason<'a>) -> Decision<'a> {
         Decision { outcome: Err(Refusal::not_found()), because }
     }
 }
 
-/// A look-up needed to match permission holders.
+/// A lookup needed to match permission holders.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum HolderLookup<'a> {
     /// The resource at an address.
@@ -349,11 +348,11 @@ pub enum HolderLookup<'a> {
     Linked(&'a str),
 }
 
-/// Performs a look-up; `None` if nothing was found or it could not be retrieved.
+/// Performs a lookup; returns `None` if the resource does not exist or could not be retrieved.
 pub type HolderResolver<'a, E> =
     &'a mut dyn FnMut(HolderLookup<'_>) -> Result<Option<Arc<Representation>>, E>;
 
-/// The check of one entity's rights.
+/// The permission check for one entity.
 struct RightsCheck<'a, E> {
     scl: &'a Scl,
     entity: &'a str,
@@ -396,7 +395,7 @@ impl<E> RightsCheck<'_, E> {
     }
 
     /// Checks every permission, because one without the flag must not hide a later one that has it. Permissions that
-    /// need look-ups come last, those that would grant the flag first.
+    /// need lookups are checked last, starting with those that would grant the flag.
     fn by_permissions<'r>(&mut self, permissions: Option<&'r Value>, flag: Flag) -> Result<Decision<'r>, E> {
         let Some(Value::Struct(permissions)) = permissions else {
             return Ok(Decision::hidden(DecisionReason::NoHolder));
@@ -405,7 +404,7 @@ impl<E> RightsCheck<'_, E> {
         let mut open: Vec<(&Struct, bool)> = Vec::new();
         for permission in permissions.structs("permission") {
             let flags = || permission.structs("permissionFlags").flat_map(|flags| flags.texts("flag"));
-            // A permission without flags grants nothing, not even to know that the resource exists.
+            // A permission without flags grants nothing, and does not reveal that the resource exists.
             if flags().next().is_none() {
                 continue;
             }
@@ -482,7 +481,8 @@ impl<E> RightsCheck<'_, E> {
         Ok(resource.and_then(|resource| resource.text("link").map(|link| reference(self.scl, link))))
     }
 
-    /// Returns true if an scl has the rights of its `link`; only the oldest scl registered with a link has them.
+    /// Returns true if an scl has the permissions of its `link`, which only the oldest scl registered with that link
+    /// has.
     fn is_first(&mut self, entity: &str, link: &str) -> Result<bool, E> {
         let Some(linked) = self.find(HolderLookup::Linked(link))? else { return Ok(false) };
         let scl = self.scl;
@@ -516,7 +516,7 @@ fn is_right(resource: &Representation) -> bool {
     resource.resource_type == ResourceType::AccessRight
 }
 
-/// Returns the collection that an address names a child of, judged by its form.
+/// Returns `groups` or `scls` if the address has the form of a member of that collection.
 fn collection_of(uri: &str) -> Option<&str> {
     let mut segments = uri.trim().trim_end_matches('/').rsplit('/');
     let _ = segments.next()?;
@@ -548,7 +548,7 @@ fn by_default(scl: &Scl, right: &DefaultRight, entity: &str) -> Decision<'static
     }
 }
 
-/// Returns how an entity holds a permission, as far as that is known without look-ups.
+/// Returns the holder field that matches an entity, considering only matches that need no lookup.
 fn held_by<'a>(scl: &Scl, holders: &'a Struct, entity: &str) -> Option<Holder<'a>> {
     let listed = |field: &str, id: Option<String>| match (holders.get(field), id) {
         (Some(Value::List(ids)), Some(id)) => ids.contains(&id),
@@ -572,7 +572,7 @@ fn held_by<'a>(scl: &Scl, holders: &'a Struct, entity: &str) -> Option<Holder<'a
 }
 
 /// Returns true if the entity belongs to the domain. A domain with a path covers all entities at or below it; a bare
-/// host name covers the host and its subdomains. Matches end at a separator, so that `example.org` does not admit
+/// host name covers the host and its subdomains. Matches end at a separator, so that `example.org` does not match
 /// `badexample.org`.
 fn is_in_domain(scl: &Scl, domain: &str, entity: &str) -> bool {
     let domain = domain.trim().trim_end_matches('/');
@@ -610,8 +610,8 @@ fn host(authority: &str) -> &str {
     authority.split(':').next().unwrap_or(authority)
 }
 
-/// Returns the id under which an entity is registered in a collection of this SCL. Ids given by other SCLs prove
-/// nothing.
+/// Returns the id under which an entity is registered in a collection of this SCL. Ids assigned by other SCLs are not
+/// trusted.
 fn registered_as(scl: &Scl, entity: &str, collection: &str) -> Option<String> {
     match scl.local_path(entity)?.segments() {
         [found, id] if found == collection => Some(id.clone()),
@@ -628,13 +628,14 @@ fn last_segment_after(entity: &str, collection: &str) -> Option<String> {
     }
 }
 
-/// Returns the canonical spelling of an entity or holder; a bare name is an application's.
+/// Returns the canonical form of an entity or holder; a bare name denotes an application.
 fn canonical_entity(scl: &Scl, entity: &str) -> String {
     if entity.contains(['/', ':']) { reference(scl, entity) } else { canonical(scl, &scl.entity(entity).0) }
 }
 
-/// Returns the canonical spelling of a reference to an entity. In an SCL without `authorities` the address of any other
-/// sclBase looks like its own one, which covers all applications. There it keeps its spelling, and covers none.
+/// Returns the canonical form of a reference to an entity. To an SCL without `authorities`, the address of any other
+/// sclBase looks like its own, which covers all applications. Such an address is therefore only normalized, and covers
+/// no local application.
 fn reference(scl: &Scl, uri: &str) -> String {
     match canonical(scl, uri) {
         base if base == scl.base && scl.authorities.is_empty() && is_absolute(uri.trim()) => {

@@ -1,5 +1,5 @@
-//! Steps 4 and 5 of docs/standard/procedures.md 1.2: check that the addressed resource exists and that its type has the
-//! method.
+//! Steps 4 and 5 of docs/standard/procedures.md 1.2: checks that the addressed resource exists and that its type
+//! supports the method.
 
 pub use crate::renamed::admit::*;
 
@@ -27,14 +27,14 @@ use crate::{
 pub struct Admission {
     /// The addressed target.
     pub target: Target,
-    /// The right that decides.
+    /// The governing access right.
     pub governing: GoverningRight,
     /// The permission the method needs.
     pub flag: Flag,
 }
 
 impl Admission {
-    /// Returns the answer that has the request sent on to another URI; `None` if this SCL handles the request.
+    /// Returns the response that retargets the request to another URI; `None` if this SCL handles the request.
     pub fn retarget(&self) -> Option<ResponsePrimitive> {
         let Target::Retarget { uri } = &self.target else { return None };
         Some(ResponsePrimitive { retarget: Some(uri.clone()), ..ResponsePrimitive::status(StatusCode::Ok) })
@@ -46,16 +46,16 @@ impl Admission {
 pub enum Target {
     /// A resource or collection.
     Resource {
-        /// Its path.
+        /// The resource's path.
         path: Path,
-        /// Its type.
+        /// The resource's type.
         resource_type: ResourceType,
     },
-    /// A contentInstance by sequence (`latest` and `oldest` resolved).
+    /// A contentInstance by sequence number (`latest` and `oldest` resolved).
     Instance {
         /// The container.
         container: Path,
-        /// Its sequence.
+        /// The instance's sequence number.
         sequence: u64,
         /// `content`, `content/textContent`, ... or an attribute, when addressed below the instance.
         accessor: Vec<String>,
@@ -65,13 +65,13 @@ pub enum Target {
         /// The container.
         container: Path,
     },
-    /// contactURI of a channel, where notifies wait until the owner polls; or the door of an aggregation, where they
-    /// wait to be sent on.
+    /// The contactURI of a channel, which queues notifications until the owner polls, or an aggregation endpoint, which
+    /// queues them for forwarding.
     Contact {
         /// The channel, or the aggregation.
         channel: Path,
     },
-    /// The URI at which the owner of a communicationChannel answers requests.
+    /// The URI to which the owner of a communicationChannel sends its responses.
     Answer {
         /// The channel.
         channel: Path,
@@ -85,7 +85,7 @@ pub enum Target {
     Attribute {
         /// The resource.
         path: Path,
-        /// Its type.
+        /// The resource's type.
         resource_type: ResourceType,
         /// The attribute.
         attribute: &'static str,
@@ -99,7 +99,7 @@ pub enum Target {
         /// The segments below the application.
         rest: Vec<String>,
     },
-    /// A resource of another SCL: the request is sent on to this URI.
+    /// A resource of another SCL: the request is forwarded to this URI.
     Retarget {
         /// The URI without the query of the request.
         uri: String,
@@ -140,8 +140,8 @@ pub fn by_apoc<V: TreeView>(
     Ok(Ok(Admission { target: Target::Retarget { uri: opened.uri }, governing, flag }))
 }
 
-/// Finds the target of a request and the right that governs it. The outer error is the replica's, the inner one the
-/// answer.
+/// Finds the target of a request and the access right that governs it. The outer error means that the replica cannot
+/// read its state; the inner one is a rejection.
 pub fn admit<V: TreeView>(
     view: &V,
     scl: &Scl,
@@ -151,16 +151,16 @@ pub fn admit<V: TreeView>(
     Ok(target_admission.and_then(|TargetAdmission { admission, method }| method.map(|()| admission)))
 }
 
-/// A target that exists, even if the method does not exist on it.
+/// An existing target, which may not support the request's method.
 pub struct TargetAdmission {
     /// The target and its governing right.
     pub admission: Admission,
-    /// A refusal if the method does not exist there. It reveals that the target exists, so send it only to an entity
-    /// that may know.
+    /// A rejection if the target does not support the method. The rejection reveals that the target exists, so send it
+    /// only to an entity that is allowed to know this.
     pub method: Result<(), Refusal>,
 }
 
-/// Does the same as [`admit`], for callers that check the rights before they reveal that the target exists.
+/// Like [`admit`], for callers that check permissions before they reveal that the target exists.
 #[allow(clippy::type_complexity)]
 pub fn find<V: TreeView>(
     view: &V,
@@ -171,23 +171,23 @@ pub fn find<V: TreeView>(
     let Some(TargetMethods { target, methods }) = locate(&tree, &request.target)? else {
         return Ok(Err(Refusal::not_found()));
     };
-    // A POST without a body is an EXECUTE (docs/standard/bindings.md 2). If the target only takes a CREATE, the body is
-    // missing.
+    // A POST without a body is an EXECUTE (docs/standard/bindings.md 2). If the target supports only CREATE, the body
+    // is missing.
     let is_empty_create = request.method == Method::Execute
         && !methods.allows(Method::Execute)
         && methods.allows(Method::Create);
     if is_empty_create {
         let create = RequestPrimitive { method: Method::Create, ..request.clone() };
         let admission = admission(&tree, &create, target)?;
-        let info = "body: missing; without one a POST executes a command, and there is none here";
+        let info = "body: missing; a POST needs a body unless its target is executable";
         let method = Err(Refusal::new(StatusCode::BadRequest, info));
         return Ok(Ok(TargetAdmission { admission, method }));
     }
     let method = match methods.allows(request.method) {
         true => Ok(()),
-        // `Allow` would name POST.
+        // Not a 405, because its `Allow` header would list POST.
         false if request.method == Method::Create && methods.allows(Method::Execute) => {
-            let info = "body: a POST that executes a command has none, or its execReqArgs";
+            let info = "body: must be empty or contain execReqArgs when executing a command";
             Err(Refusal::new(StatusCode::BadRequest, info))
         }
         false => {
@@ -220,12 +220,13 @@ fn admission<V: TreeView>(
         (_, method) => flag(method, resource_type),
     };
     if let Target::Apoc { .. } = target {
-        // Nobody is permitted until `by_apoc` has found the aPoCPath.
+        // Deny everyone until `by_apoc` has found the aPoCPath.
         return Ok(Admission { target, governing: nobody(), flag });
     }
     if let Target::Contact { .. } = target {
-        // Anyone who knows the contact may notify it: its owner handed it out, like a contact outside of this SCL
-        // (decision 15). That of a polling channel is not handed out: the edge checks who may notify its application.
+        // Anyone who knows the contact may notify it, because its owner shared it, as with a contact outside this SCL
+        // (decision 15). The contact of a polling channel is not shared: the edge checks who may notify its
+        // application.
         let is_polling =
             tree.resource(&path)?.is_some_and(|channel| channel.representation.get(extra::TYPE).is_some());
         let governing = if is_polling { nobody() } else { GoverningRight::Everybody };
@@ -274,12 +275,13 @@ fn changes_policies(request: &RequestPrimitive, target: &Target) -> bool {
     }
 }
 
-/// Returns the addresses of the policies that oneM2M has given a resource under this name.
+/// Returns the addresses of the oneM2M policies that a resource stores under this name.
 fn policies(resource: &Representation, name: &str) -> Vec<String> {
     extra::references(resource, name).iter().map(|policy| policy.uri.clone()).collect()
 }
 
-/// Returns the right that an attribute of a resource names, with the further policies in the extra `list`.
+/// Returns the access right that an attribute references, with any further policies in the oneM2M-only attribute
+/// `list`.
 fn named_right(
     resource: &Representation,
     (attribute, list): (&str, &str),
@@ -309,11 +311,13 @@ pub fn governing<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Governi
     governing_with(tree, path, Inheritance::Always)
 }
 
-/// Cases in which a resource of a managed device without an accessRightID gets the right of its device (decision 86).
+/// Cases in which a managed device's resource without an accessRightID inherits the device's access right (decision
+/// 86).
 #[derive(Clone, Copy)]
 enum Inheritance<'a> {
     Always,
-    /// Except for a request by an entity that the default right admits: a device keeps access to its own resources.
+    /// Except for requests by an entity that the default access right allows, so that a device keeps access to its own
+    /// resources.
     UnlessOwner(&'a Entity),
     /// For the index, which `apply` writes and which must be the same in every release.
     Never,
@@ -387,12 +391,12 @@ fn governing_of_with<V: TreeView>(
     }
 }
 
-/// Returns the name, as in the index, of the accessRight that governs a stored resource; `None` if none does.
+/// Returns the index name of the accessRight that governs a stored resource; `None` if there is none.
 pub fn right_over<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Option<String>, V::Error> {
     Ok(rights_over(tree, path)?.into_iter().next())
 }
 
-/// Like [`right_over`], with the further policies that oneM2M has given the resource.
+/// Like [`right_over`], but includes the resource's further oneM2M policies.
 pub fn rights_over<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Vec<String>, V::Error> {
     Ok(match governing_with(tree, path, Inheritance::Never)? {
         GoverningRight::SelfPermissions(_) => vec![path.to_string()],
@@ -400,7 +404,8 @@ pub fn rights_over<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Vec<S
     })
 }
 
-/// Returns the right for fan-outs: membersContentAccessRightID if the group has one, else its accessRightID.
+/// Returns the access right for fan-outs: the group's membersContentAccessRightID if it has one, else its
+/// accessRightID.
 fn members_content<V: TreeView>(tree: &Tree<'_, V>, group: &Path) -> Result<GoverningRight, V::Error> {
     let own = tree.resource(group)?.map(|group| group.representation);
     let names = ("membersContentAccessRightID", extra::MEMBER_POLICIES);
@@ -422,8 +427,8 @@ fn default_right<V: TreeView>(
     Ok(DefaultRight { owners, announcer })
 }
 
-/// Returns the sclBase of the SCL whose scl resource is above the path. Never this SCL: its applications do not
-/// announce to itself, and in open mode, where every authority means this SCL, it would stand for all others.
+/// Returns the sclBase of the SCL whose scl resource is above the path. Never returns this SCL: it does not announce to
+/// itself, and in open mode, where every authority denotes this SCL, it would match all other SCLs.
 fn announcer<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Option<Entity>, V::Error> {
     let SubtreeRoot::Named { collection, .. } = path.subtree() else { return Ok(None) };
     if collection != "scls" {
@@ -497,7 +502,7 @@ impl Target {
             }
             Target::Instance { container, .. } => (container.clone(), ResourceType::ContentInstance),
             Target::Readings { container } => (container.clone(), ResourceType::ContentInstances),
-            // Subscribing at the members needs the flag that each member needs.
+            // Subscribing to the members needs the same flag as subscribing to each member.
             Target::MembersContent { group, suffix } => {
                 let subscribes = suffix.last().is_some_and(|last| last == "subscriptions");
                 let resource_type =
@@ -521,10 +526,10 @@ struct TargetMethods {
 const METHODS: [Method; 6] =
     [Method::Create, Method::Retrieve, Method::Update, Method::Delete, Method::Execute, Method::Notify];
 
-/// True if EXECUTE on the attribute starts something.
+/// True if the attribute supports EXECUTE.
 type Executable = bool;
 
-/// The methods that exist on a target.
+/// The methods that a target supports.
 enum Methods {
     Of(&'static TypeDef),
     /// An attribute. Its modes are checked with the body. CREATE and DELETE are for entries of a list.
@@ -533,7 +538,7 @@ enum Methods {
     CreateAndRetrieve,
     /// Any method; the members decide.
     Every,
-    /// POST, of which only NOTIFY succeeds; any other one is refused when the body is checked.
+    /// POST, of which only NOTIFY succeeds; body validation rejects any other POST.
     NotifyOnly,
 }
 
@@ -658,7 +663,7 @@ fn in_instances<V: TreeView>(
         id => (sequence(tree, &container, id)?, ResourceType::ContentInstance),
     };
     let Some(sequence) = sequence else {
-        // An empty collection has no `latest` or `oldest`, and these are not attributes either.
+        // An empty collection has no `latest` or `oldest`, and neither is an attribute.
         let virtual_child = instance_type != ResourceType::ContentInstance;
         return Ok(if virtual_child {
             None
@@ -684,7 +689,7 @@ fn instances_at<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Option<I
     }
 }
 
-/// Returns the sequence of an existing instance.
+/// Returns the sequence number of an existing instance.
 fn sequence<V: TreeView>(tree: &Tree<'_, V>, container: &Path, id: &str) -> Result<Option<u64>, V::Error> {
     let sequence = match record::instance_sequence(id) {
         Some(sequence) => Some(sequence),

@@ -1,4 +1,4 @@
-//! Log commands: requests that passed every check of the leader, with all names, times and defaults decided.
+//! Log commands: requests that the leader has validated, with all names, times and defaults filled in.
 
 pub use crate::{primitive::RequestId, record::QueueLimits};
 
@@ -21,11 +21,11 @@ use bytes::Bytes;
 /// The command in a log entry.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Command {
-    /// `RequestId::default()` (all zero) for the leader's own commands, which are idempotent in themselves.
+    /// `RequestId::default()` (all zero) for the leader's own commands, which are inherently idempotent.
     pub id: RequestId,
     /// The leader's time.
     pub at: Timestamp,
-    /// Length of the chain of notifies that led to the command (`outbox::HOPS_MAX`).
+    /// Length of the notification chain that led to the command (`outbox::HOPS_MAX`).
     pub hops: u32,
     /// The trace step that led to the command.
     pub trace: Option<Trace>,
@@ -42,24 +42,24 @@ pub enum Operation {
     Create {
         /// The new resource.
         path: Path,
-        /// Its attributes, checked.
+        /// The validated attributes.
         representation: Representation,
-        /// Media type of the notifies, if the resource is a subscription.
+        /// Media type of the notifications, if the resource is a subscription.
         notify_media: NotifyMedia,
     },
     /// CREATE of a contentInstance.
     CreateInstance {
         /// The container's path.
         container: Path,
-        /// The id chosen by the client; otherwise `apply` generates it from the sequence.
+        /// The id chosen by the client; otherwise `apply` generates it from the sequence number.
         id: Option<String>,
         /// Attributes as sent (delayTolerance, searchStrings, contentTypes, content), and the mark of
         /// [`Operation::order_instances`].
         representation: Representation,
-        /// Its readings. Releases before 0.3.0 do not know them: only with the feature `readings`.
+        /// The instance's readings. Requires the feature `readings`, because releases before 0.3.0 do not support them.
         readings: Option<NewReadings>,
     },
-    /// NOTIFY of a contentInstances collection, which stores the instances of the notify.
+    /// NOTIFY of a contentInstances collection, which stores the notification's instances.
     StoreNotify {
         /// The container's path.
         container: Path,
@@ -71,7 +71,7 @@ pub enum Operation {
     Update {
         /// Addressed resource.
         path: Path,
-        /// RW attributes, checked, expirationTime negotiated.
+        /// The validated RW attributes, with expirationTime negotiated.
         representation: Representation,
         /// Checked again at apply.
         conditions: Conditions,
@@ -80,22 +80,21 @@ pub enum Operation {
     UpdateAttribute {
         /// Addressed resource.
         path: Path,
-        /// Its ETSI name.
+        /// The attribute's ETSI name.
         attribute: &'static str,
         /// The new value.
         value: Value,
         /// Checked again at apply.
         conditions: Conditions,
     },
-    /// A change below one attribute: of an entry of a list or of a field. The log carries the change, not the resulting
-    /// attribute. If two issuers add different entries at the same time, neither must undo the other's change or be
-    /// told to retry.
+    /// A change to a list entry or field of one attribute. The log carries the change, not the resulting attribute, so
+    /// that two issuers can add different entries concurrently without overwriting each other or having to retry.
     EditAttribute {
         /// Addressed resource.
         path: Path,
-        /// Its ETSI name.
+        /// The attribute's ETSI name.
         attribute: &'static str,
-        /// The accessor below it.
+        /// The accessor below the attribute.
         at: Vec<String>,
         /// The change.
         edit: Edit,
@@ -109,17 +108,17 @@ pub enum Operation {
         /// Checked again at apply.
         conditions: Conditions,
     },
-    /// Partial UPDATE of a group's members, after they were checked.
+    /// Partial UPDATE of a group's members, which have been validated.
     UpdateMembers {
         /// The group.
         group: Path,
-        /// The checked members.
+        /// The validated members.
         verified: VerifiedMembers,
         /// Checked again at apply.
         conditions: Conditions,
     },
-    /// CREATE of one entry of a group's members, after it was checked. Like [`Operation::EditAttribute`] it carries the
-    /// change, so that two members added at the same time both stay.
+    /// CREATE of one validated entry in a group's members. Like [`Operation::EditAttribute`], it carries the change, so
+    /// that concurrently added members are all kept.
     AddMember {
         /// The group.
         group: Path,
@@ -132,56 +131,56 @@ pub enum Operation {
         /// Checked again at apply.
         conditions: Conditions,
     },
-    /// Removes members from a group after they were deleted through it.
+    /// Removes members that a fan-out request deleted from a group.
     RemoveMembers {
         /// The group.
         group: Path,
         /// The members as listed; those no longer listed are skipped.
         members: Vec<String>,
     },
-    /// Deletes what has expired, a bounded number at a time, and forgets silent sessions; proposed by the leader's
-    /// timer.
+    /// Deletes a bounded amount of expired data and expires idle sessions; proposed by the leader's timer.
     Expire,
-    /// Confirms that the subscriber (or the other subtree) has received the queue's entries up to this sequence.
+    /// Acknowledges that the subscriber (or the other subtree) has received the queue's entries up to this sequence
+    /// number.
     Acknowledge {
         /// The queue: a subscription's path, or a root collection's.
         queue: Path,
         /// Inclusive.
         up_to: u64,
     },
-    /// Ends a subscription whose contact takes nothing or whose READ right is gone.
+    /// Terminates a subscription whose contact accepts no notifications or whose creator has lost the READ permission.
     EndSubscription {
         /// The subscription.
         path: Path,
-        /// Status of the final notify; `None`: there is none, because the contact is gone for good.
+        /// Status of the final notification; `None` to send none, because the contact is permanently gone.
         final_status: Option<crate::StatusCode>,
     },
     /// EXECUTE of a resource in this SCL.
     Execute(Execution),
     /// The result of an announcement step at one SCL.
     AnnouncementDone {
-        /// The original, which may be gone.
+        /// The original resource, which may have been deleted.
         path: Path,
-        /// The outbox entry that was processed: a refusal counts only if announceTo has not changed since.
+        /// The outbox entry that was processed. A rejection counts only if announceTo has not changed since.
         sequence: u64,
         /// The id of the SCL.
         scl: String,
         /// The result.
         done: AnnouncementOutcome,
     },
-    /// Creates an aggregation, which sends on the notifies of a group's members together. Idempotent.
+    /// Creates an aggregation, which forwards the notifications of a group's members in batches. Idempotent.
     Aggregate {
         /// The new aggregation.
         path: Path,
         /// A complete subscription.
         representation: Representation,
-        /// The requestingEntity that subscribed at the members.
+        /// The requestingEntity that subscribed to the members.
         creator: Entity,
         /// Media type of the notifyCollections.
         notify_media: NotifyMedia,
     },
-    /// NOTIFY of a channel's contact: the message waits until the owner polls the channel. At an aggregation's door it
-    /// waits to be sent on with others.
+    /// NOTIFY of a channel's contact, which queues the message until the owner polls the channel, or of an aggregation
+    /// endpoint, which queues it for the next batch.
     Enqueue {
         /// The channel, or the aggregation.
         channel: Path,
@@ -190,18 +189,18 @@ pub enum Operation {
         /// Limits of the queue.
         limits: QueueLimits,
     },
-    /// Confirms that the owner of a channel has received this message.
+    /// Acknowledges that the channel's owner has received this message.
     Taken {
         /// The channel.
         channel: Path,
         /// The message.
         sequence: u64,
     },
-    /// Accepts a request that is answered later. Idempotent by its place.
+    /// Accepts an asynchronous request. Idempotent for the same `place`.
     Defer(Deferral),
-    /// The answer to such a request.
+    /// The response to an asynchronous request.
     Answered {
-        /// The place of the request.
+        /// The path under which the request is stored.
         place: Path,
         /// The outbox entry that was processed.
         sequence: u64,
@@ -210,39 +209,40 @@ pub enum Operation {
     },
     /// Records a shard that must check its subscriptions when a resource changes. Idempotent.
     AddDependent(Dependent),
-    /// Enters an SCL into the index of links, before it is registered (`links`). Idempotent.
+    /// Adds an SCL to the link index before it is registered (`links`). Idempotent.
     EnterLink {
         /// The `link`.
         link: String,
         /// The id of the SCL.
         scl: String,
     },
-    /// UPDATE by oneM2M. This and the next four operations need the feature `onem2m`.
+    /// oneM2M UPDATE. This and the next four operations need the feature `onem2m`.
     Patch {
         /// Addressed resource.
         path: Path,
-        /// The attributes that change, checked; [`Value::Empty`] removes one.
+        /// The validated attributes to change; [`Value::Empty`] removes one.
         changes: Representation,
     },
-    /// Claims a name below CSEBase, before its holder is created. Idempotent.
+    /// Reserves a name below CSEBase before its holder is created. Idempotent.
     ClaimName {
         /// The name.
         name: String,
-        /// The resource that is going to have it.
+        /// The resource that will have the name.
         holder: Path,
-        /// Tells this claim from others.
+        /// Distinguishes this reservation from others.
         token: u64,
     },
-    /// Frees a name if this claim still has it.
+    /// Releases a name if this reservation still holds it.
     ReleaseName {
         /// The name.
         name: String,
-        /// The token of the claim.
+        /// The token of the reservation.
         token: u64,
     },
-    /// An operation whose messages to sclBase's subtree have the children that it creates or deletes.
+    /// An operation whose messages to sclBase's subtree include the children that it creates or deletes.
     NamingMembers(Box<Operation>),
-    /// Tells the subscriptions of oneM2M to CSEBase of such children; each is applied once by `shard` and its sequence.
+    /// Reports created or deleted children to the oneM2M subscriptions to CSEBase. Each change is deduplicated by
+    /// `shard` and its sequence number.
     MembersChanged {
         /// The root collection.
         collection: &'static str,
@@ -251,8 +251,8 @@ pub enum Operation {
         /// The changes, in order.
         changes: Vec<MemberChange>,
     },
-    /// Tells sclBase's subtree that a named child of a root collection was created or deleted; applied once by `shard`
-    /// and `sequence`.
+    /// Reports to sclBase's subtree that a named child of a root collection was created or deleted. Deduplicated by
+    /// `shard` and `sequence`.
     CollectionChanged {
         /// The root collection (`applications`).
         collection: &'static str,
@@ -268,26 +268,26 @@ pub enum Operation {
 /// A child of a root collection that was created or deleted.
 #[derive(Clone, PartialEq, Debug)]
 pub struct MemberChange {
-    /// The entry of the outbox that tells of it.
+    /// The outbox entry that reports the change.
     pub sequence: u64,
-    /// True if it was created.
+    /// True if the child was created.
     pub is_created: bool,
-    /// Its view.
+    /// The child's view.
     pub member: Representation,
 }
 
 /// Attribute of an instance in a log entry that marks it for [`Operation::order_instances`]. Clients cannot set it.
 const ORDERED: &str = "lastModifiedTime";
 
-/// Returns true for an instance that gets a creationTime later than all before it in its container.
+/// Returns true if an instance must get a later creationTime than all previous instances in its container.
 pub(crate) fn is_ordered(instance: &Representation) -> bool {
     instance.get(ORDERED).is_some()
 }
 
 impl Operation {
-    /// Gives each instance that this stores a creationTime later than all before it in its container. `at`: the time of
-    /// the command. Releases before 0.3.0 do not know this mark, and would compute other times than their neighbours: call
-    /// it only if every replica of the log knows the feature `instance-times`.
+    /// Marks each instance of the operation to get a later creationTime than all previous instances in its container.
+    /// `at` is the command's time. Releases before 0.3.0 ignore the mark and would compute different times than the
+    /// other replicas, so call this only if every replica supports the feature `instance-times`.
     pub fn order_instances(&mut self, at: Timestamp) {
         let instances = match self {
             Operation::CreateInstance { representation, .. } => std::slice::from_mut(representation),
@@ -299,8 +299,8 @@ impl Operation {
         }
     }
 
-    /// Has the operation name the children of root collections that it creates or deletes, if it can do that. Call it only if
-    /// every replica of the log knows the feature `onem2m`.
+    /// Makes the operation report the children of root collections that it creates or deletes, if it can affect any.
+    /// Call this only if every replica supports the feature `onem2m`.
     #[must_use]
     pub fn naming_members(self) -> Operation {
         match &self {
@@ -312,13 +312,13 @@ impl Operation {
         Operation::NamingMembers(Box::new(self))
     }
 
-    /// Returns true if this stores contentInstances.
+    /// Returns true if the operation stores contentInstances.
     pub fn stores_instances(&self) -> bool {
         matches!(self, Operation::CreateInstance { .. } | Operation::StoreNotify { .. })
     }
 
-    /// Returns the slot of the subtree that the operation changes. `None`: it concerns the shard itself, whatever its
-    /// slots.
+    /// Returns the slot of the subtree that the operation changes, or `None` if the operation applies to the shard as a
+    /// whole.
     pub fn slot(&self) -> Option<Slot> {
         let path = match self {
             Operation::Create { path, .. }
@@ -362,12 +362,12 @@ impl Operation {
 /// The action that an EXECUTE starts.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Execution {
-    /// A mgmtCmd, by creating this execInstance below it. The representation carries the arguments (`execReqArgs`) for
-    /// the component that talks to the device; they are not shown to issuers.
+    /// Executes a mgmtCmd by creating this execInstance below it. The representation carries the arguments
+    /// (`execReqArgs`) for the component that communicates with the device; they are not shown to issuers.
     Command {
         /// The new execInstance.
         path: Path,
-        /// Its complete representation.
+        /// The execInstance's complete representation.
         representation: Representation,
     },
     /// Cancels an execInstance.

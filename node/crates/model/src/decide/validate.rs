@@ -1,8 +1,8 @@
-//! Steps 7 to 9 of docs/standard/procedures.md 1.2: checks conditions, syntax and modes, and turns an authorised write
+//! Steps 7 to 9 of docs/standard/procedures.md 1.2: checks conditions, syntax and modes, and turns an authorized write
 //! into a `Command`.
 //!
 //! Names, times and defaults are decided here. Rules that the tables can express (the modes of attributes in each
-//! primitive) come from the tables; the other rules of single types are in `rules`.
+//! primitive) come from the tables; the other type-specific rules are in `rules`.
 
 mod aggregation;
 mod announce;
@@ -66,7 +66,7 @@ pub struct Policy {
     pub m2m_pocs_per_scl_max: u32,
     /// Entries of any other list in a representation.
     pub list_entries_max: u32,
-    /// Announce a new resource to all registered SCLs if its application does not say where to announce it.
+    /// Announce a new resource to all registered SCLs if its application specifies no announcement targets.
     pub announce_all: bool,
     pub channel: QueueLimits,
     /// Limits of an aggregation's queue.
@@ -74,11 +74,11 @@ pub struct Policy {
     pub aggregations_per_group_max: u32,
     /// Scheme and authority at which others reach this SCL. Default: `http://` and its first authority.
     pub public_uri: Option<Arc<str>>,
-    /// Random number for generated names; the leader draws it, and the log carries the resulting name.
+    /// Random number for generated names; the leader generates it, and the log carries the resulting name.
     pub name_seed: u64,
 }
 
-/// Creates the log command for an authorised CREATE, UPDATE or DELETE, or returns the refusal.
+/// Creates the log command for an authorized CREATE, UPDATE or DELETE, or returns the rejection.
 #[allow(clippy::type_complexity)]
 pub fn command<V: TreeView>(
     view: &V,
@@ -127,15 +127,15 @@ struct TargetState {
     last_modified: Option<Timestamp>,
     /// The addressed resource; for contentInstances the container.
     representation: Option<Representation>,
-    /// The type of the resource above the target.
+    /// The type of the target's parent.
     parent: Option<ResourceType>,
     /// Number of subscriptions on the resource that a subscriptions collection belongs to.
     subscriptions: u32,
     /// For a CREATE or EXECUTE: number of resources in the subtree.
     resources: u64,
-    /// For a CREATE in m2mPocs: number of existing ones, if the policy limits it.
+    /// For a CREATE in m2mPocs: number of existing m2mPocs, if the policy limits it.
     m2m_pocs: usize,
-    /// For contentInstances: how often the container was updated.
+    /// For contentInstances: number of updates to the container.
     updates: u64,
 }
 
@@ -155,7 +155,7 @@ impl TargetState {
             }
             Target::Resource { path, resource_type: ResourceType::ContentInstances } => {
                 let Some(container) = path.parent() else { return Ok(stored) };
-                // A CREATE has no conditions to compare them with.
+                // A CREATE evaluates no conditions, so it needs no eTag or time.
                 if method != Method::Create
                     && let Some(state) = tree.instances(&container)?
                 {
@@ -224,28 +224,28 @@ fn subscriptions<V: TreeView>(
     Ok(tree.resource(watched)?.map_or(0, |resource| resource.subscriptions))
 }
 
-/// A write that is being checked.
+/// A write that is being validated.
 struct Write<'a> {
     scl: &'a Scl,
     policy: &'a Policy,
     at: Timestamp,
     stored: TargetState,
-    /// The checked members of a group.
+    /// The validated members of a group.
     verified: Option<&'a VerifiedMembers>,
 }
 
 impl Write<'_> {
     fn operation(&self, request: RequestPrimitive, target: &Target) -> Result<Operation, Refusal> {
         if request.hops > outbox::HOPS_MAX {
-            let why = "notifies cause each other: contact: leads back to what is subscribed to";
+            let why = "notification loop: the contact leads back to the subscribed-to resource";
             return Err(Refusal::new(StatusCode::Forbidden, why));
         }
-        // A CREATE has no existing resource to compare conditions with; `apply` answers CONFLICT if there is one.
+        // A CREATE has no existing resource to compare conditions with; `apply` returns CONFLICT if there is one.
         if request.method != Method::Create {
             conditions::for_write(&request.conditions, &self.stored.etag, self.stored.last_modified)?;
         }
         match (request.method, target) {
-            // A POST with a notify is a NOTIFY, even if it was read as a CREATE.
+            // A POST of a notification is a NOTIFY, even if it was parsed as a CREATE.
             (
                 Method::Notify | Method::Create,
                 Target::Resource { path, resource_type: ResourceType::ContentInstances },
@@ -295,7 +295,7 @@ impl Write<'_> {
                 Ok(Operation::Delete { path: request.target, conditions: request.conditions })
             }
             (Method::Notify | Method::Create | Method::Execute, Target::Contact { channel }) => {
-                // Only the SCL itself may send requests: others could put any requestingEntity into them.
+                // Only the SCL itself may send requests, because others could forge their requestingEntity.
                 let takes_requests =
                     channel::carries_requests(channel) && request.requesting_entity.0 == self.scl.base;
                 let message = body::notification(request.body, takes_requests)?;
@@ -304,13 +304,13 @@ impl Write<'_> {
                 Ok(Operation::Enqueue { channel: channel.clone(), message, limits })
             }
             (Method::Execute, target) => self.execute(request.body, target),
-            (Method::Retrieve, _) => Err(Refusal::new(StatusCode::BadRequest, "a RETRIEVE writes nothing")),
-            // `admit` refuses all other combinations.
+            (Method::Retrieve, _) => Err(Refusal::new(StatusCode::BadRequest, "RETRIEVE is not a write method")),
+            // `admit` rejects all other combinations.
             _ => Err(Refusal::new(StatusCode::MethodNotAllowed, "no such method on this resource")),
         }
     }
 
-    /// Stores the instances of a notify.
+    /// Stores the instances of a notification.
     fn store_notify(&self, collection: &Path, body: Body) -> Result<Operation, Refusal> {
         let mut instances = notify_content::instances_to_store(collection, body)?;
         // The sender adds a searchString with the times of an instance's readings, which is not stored.
@@ -324,10 +324,10 @@ impl Write<'_> {
         Ok(Operation::StoreNotify { container, instances })
     }
 
-    /// Stores readings as a contentInstance, once.
+    /// Stores readings as a contentInstance, with deduplication.
     fn store_readings(&self, container: &Path, request: RequestPrimitive) -> Result<Operation, Refusal> {
         if !matches!(request.readings, Some(ReadingsRequest::Store { .. })) {
-            // The edge does not know readings, and would lose their times.
+            // The edge does not support readings, and would lose their times.
             return Err(Refusal::not_found());
         }
         let collection = container.child("contentInstances");
@@ -487,7 +487,7 @@ impl Write<'_> {
             return Ok(Edit::Put(value));
         }
         let Some(entry) = partial::entry(field) else {
-            return Err(Refusal::attribute(field.name, "is no list that an entry could be added to"));
+            return Err(Refusal::attribute(field.name, "is not a list, so an entry cannot be added"));
         };
         let mut value = body::element(body, entry)?;
         if partial::entry_name(&value).is_none() {
@@ -496,7 +496,7 @@ impl Write<'_> {
         Ok(Edit::Add(value))
     }
 
-    /// Tries the edit on the present state to check the rules; `apply` makes it on the state at that time.
+    /// Tries the edit on the current state to validate it; `apply` repeats it on the state at apply time.
     fn edit_attribute(
         &self,
         path: &Path,
@@ -568,7 +568,7 @@ impl Write<'_> {
             }
             let name = attribute.field.name;
             let value = if name == "expirationTime" {
-                // If every response must have an expirationTime, the last day of the calendar means "unlimited".
+                // If expirationTime is mandatory in responses, the latest possible timestamp means "unlimited".
                 let unlimited = (attribute.response == Mode::Mandatory).then_some(Timestamp::LAST);
                 let expiration = self.expiration(representation.datetime(name))?;
                 expiration.or(unlimited).map(Value::Datetime)
@@ -592,7 +592,7 @@ impl Write<'_> {
         let latest = (policy.expiration_max_ms > 0).then(|| after(policy.expiration_max_ms));
         let requested = match requested {
             Some(wanted) if wanted <= self.at => {
-                return Err(Refusal::attribute("expirationTime", "is not in the future"));
+                return Err(Refusal::attribute("expirationTime", "must be in the future"));
             }
             Some(wanted) => Some(wanted.max(after(policy.expiration_min_ms.max(0)))),
             None => default,

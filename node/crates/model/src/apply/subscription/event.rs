@@ -1,7 +1,7 @@
-//! Events for subscriptions of oneM2M (docs/standard/onem2m/procedures.md 4). A change and its events are one write set.
+//! Events for oneM2M subscriptions (docs/standard/onem2m/procedures.md 4). A change and its events are one write set.
 //!
-//! A queue has the bounds of one of notifies: above `COPIES_MAX` entries a new instance waits by reference, and at `ENTRIES_MAX`
-//! the subscription ends.
+//! An event queue has the same limits as a notification queue: above `COPIES_MAX` entries a new instance is queued by
+//! reference, and at `ENTRIES_MAX` the subscription is terminated.
 
 use crate::apply::{
     Effect, queue, subscription,
@@ -38,7 +38,8 @@ pub(in crate::apply) fn updated<V: TreeView>(
     tell_all(writer, &after.path, EventKind::Updated, &view, &changed)
 }
 
-/// Queues the events of a child that was created or is about to be deleted. Children of CSEBase are told by `collection`.
+/// Queues the events for a child that was created or is about to be deleted. `collection` handles the children of
+/// CSEBase.
 pub(in crate::apply) fn child<V: TreeView>(
     writer: &mut Writer<'_, V>,
     kind: EventKind,
@@ -57,7 +58,7 @@ pub(in crate::apply) fn child<V: TreeView>(
     tell_all(writer, &parent, kind, &view, &[])
 }
 
-/// Queues an event for each subscription of a resource that wants it.
+/// Queues an event for each matching subscription of a resource.
 pub(in crate::apply) fn tell_all<V: TreeView>(
     writer: &mut Writer<'_, V>,
     watched: &Path,
@@ -78,14 +79,14 @@ pub(in crate::apply) fn tell_all<V: TreeView>(
     Ok(())
 }
 
-/// Queues the last events of a subscription that has ended with this status.
+/// Queues the final events of a subscription that was terminated with this status.
 pub(in crate::apply) fn farewell<V: TreeView>(
     writer: &mut Writer<'_, V>,
     subscription: &Resource,
     status: Option<StatusCode>,
 ) -> Result<(), V::Error> {
     match status {
-        // Its creator wants nothing more, or may not have it.
+        // The creator has unsubscribed, or has lost the permission to receive events.
         None | Some(StatusCode::PermissionDenied) => drop_queues(writer, subscription, &[])?,
         Some(StatusCode::Deleted) if event::asks_for(&subscription.representation, EventKind::Deleted) => {
             if let Some(view) = view::at(&writer.tree(), &address::parent(&subscription.path))? {
@@ -102,7 +103,7 @@ pub(in crate::apply) fn farewell<V: TreeView>(
     Ok(())
 }
 
-/// Removes the waiting events of a subscription's targets, except for those that it keeps.
+/// Removes the pending events for a subscription's targets, except for `kept_targets`.
 pub(in crate::apply) fn drop_queues<V: TreeView>(
     writer: &mut Writer<'_, V>,
     subscription: &Resource,
@@ -114,7 +115,7 @@ pub(in crate::apply) fn drop_queues<V: TreeView>(
     targets.try_for_each(|target| queue::drop_queue(writer, &event::queue(path, representation, target)))
 }
 
-/// Removes a queue whose target takes nothing, and ends its subscription unless that has ended before.
+/// Removes a queue whose target accepts no deliveries, and terminates its subscription if that still exists.
 pub(in crate::apply) fn give_up<V: TreeView>(
     writer: &mut Writer<'_, V>,
     queue: &Path,
@@ -156,7 +157,7 @@ fn tell<V: TreeView>(
             kind == EventKind::ChildCreated && view.resource_type == ResourceType::ContentInstance;
         let place = view.text(extra::ADDRESS).filter(|_| is_long && is_new_instance);
         let resource = match place.and_then(|address| writer.scl.local_path(address)) {
-            // The address is all that this subscription wants.
+            // The subscription requests only the address.
             _ if representation.long("nct") == Some(3) => EventResource::View(view::reduced(view, &[])),
             Some(instance) => EventResource::Stored(instance),
             None => EventResource::View(view.clone()),
@@ -168,7 +169,7 @@ fn tell<V: TreeView>(
     Ok(has_room)
 }
 
-/// Counts a notification of a subscription, and ends it if that was its last one.
+/// Counts a notification, and terminates the subscription if its counter runs out or a queue is full.
 fn count<V: TreeView>(
     writer: &mut Writer<'_, V>,
     mut subscription: Resource,

@@ -1,10 +1,12 @@
-//! Explains access decisions to operators. Nothing is decided here.
+//! Explains access decisions to operators. This module makes no decisions.
+//!
+//! The console's `remedy.tsx` matches some of these sentences with regular expressions.
 
 use super::{DecisionReason, DefaultRight, Flag, GoverningRight, Holder, Privileges, is_right};
 use crate::{Representation, Value, value::Struct};
 
-/// Returns sentences that name the right that applied and the reason for its decision. `governing`, `resolved` and
-/// `flag` are those of the decision; `of` is the address of the resource whose accessRightID was looked up.
+/// Returns sentences that name the governing access right and the reason for the decision. `governing`, `resolved` and
+/// `flag` are the inputs of the decision; `of` is the address of the resource whose accessRightID was looked up.
 pub fn explain(
     governing: &GoverningRight,
     resolved: Option<&Representation>,
@@ -19,14 +21,14 @@ pub fn explain(
     rule(governing, resolved, of, &mut lines);
     lines.extend(match because {
         DecisionReason::Everybody => None,
-        DecisionReason::Scl => Some(format!("{entity} is this SCL, which may do everything")),
+        DecisionReason::Scl => Some(format!("{entity} is this SCL, which has full access")),
         DecisionReason::Creator => Some(format!("{entity} is its creator")),
         DecisionReason::Owner => Some(format!("{entity} is among them")),
         DecisionReason::NoOwner => Some(format!("{entity} is not among them")),
         DecisionReason::NoHolder => Some(format!("no permission has {entity} among its holders")),
-        DecisionReason::Rule(number) => Some(format!("its rule {number} of oneM2M allows it to {entity}")),
-        DecisionReason::Policy(uri) => Some(format!("{uri} allows it to {entity}")),
-        DecisionReason::NoRule => Some(format!("no rule allows it to {entity} now")),
+        DecisionReason::Rule(number) => Some(format!("oneM2M rule {number} grants access to {entity}")),
+        DecisionReason::Policy(uri) => Some(format!("{uri} grants access to {entity}")),
+        DecisionReason::NoRule => Some(format!("no rule currently grants access to {entity}")),
         DecisionReason::Permission(permission, holder) => {
             Some(explain_permission(permission, holder, needed, entity))
         }
@@ -42,9 +44,9 @@ fn rule(
     lines: &mut Vec<String>,
 ) {
     match governing {
-        GoverningRight::Everybody => lines.push("whoever asks may do this".to_owned()),
+        GoverningRight::Everybody => lines.push("this operation is open to everyone".to_owned()),
         GoverningRight::SelfPermissions(_) => {
-            lines.push("the selfPermissions of this accessRight hold".to_owned())
+            lines.push("the selfPermissions of this accessRight apply".to_owned())
         }
         GoverningRight::Default(right) => {
             lines.push(format!(
@@ -55,7 +57,7 @@ fn rule(
         GoverningRight::AccessRight { uri, otherwise } => {
             let of = of.map_or(String::new(), |of| format!(", the accessRightID of {of}"));
             lines.push(if resolved.is_some_and(is_right) { format!("the accessRight {uri} holds{of}") } else { format!(
-                    "there is no accessRight {uri}{of}, or it cannot be retrieved: the default access right lets in {}",
+                    "there is no accessRight {uri}{of}, or it cannot be retrieved: the default access right allows {}",
                     let_in(otherwise)
                 ) });
         }
@@ -64,14 +66,14 @@ fn rule(
             let uris = uris.join(", ");
             let owners = let_in(otherwise);
             lines.push(format!(
-                "{half}the accessRights {uris} hold; without any, the default access right lets in {owners}"
+                "{half}the accessRights {uris} apply; if none exists, the default access right allows {owners}"
             ));
         }
         GoverningRight::Creator { creator, otherwise } => {
             let creator = &creator.0;
             lines.push(format!(
-                "this is a subscription: its creator {creator} may do everything, and who has the flag DELETE on what it \
-                 watches may read it"
+                "this is a subscription: its creator {creator} has full access, and entities with the DELETE flag on the \
+                 subscribed-to resource may read it"
             ));
             rule(otherwise, resolved, of, lines);
         }
@@ -83,7 +85,7 @@ fn let_in(right: &DefaultRight) -> String {
     let owners = right.owners.iter().map(|owner| owner.0.clone());
     let announcer = right.announcer.iter().map(|scl| format!("{} with its applications", scl.0));
     let all: Vec<String> = owners.chain(announcer).collect();
-    if all.is_empty() { "nobody but this SCL".to_owned() } else { all.join(", ") }
+    if all.is_empty() { "only this SCL".to_owned() } else { all.join(", ") }
 }
 
 fn explain_permission(permission: &Struct, holder: Holder<'_>, flag: Flag, entity: &str) -> String {

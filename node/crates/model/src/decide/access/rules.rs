@@ -1,5 +1,5 @@
-//! Decisions by what only oneM2M can write: rules with conditions, and several policies for one resource
-//! (docs/standard/onem2m/procedures.md 3). They hold for requests of both standards.
+//! Access decisions based on oneM2M-only features: conditional rules, and several policies for one resource
+//! (docs/standard/onem2m/procedures.md 3). They apply to requests of both standards.
 
 use super::{
     Decision, DecisionReason, DefaultRight, Flag, HolderLookup, RightsCheck, by_default, denied, is_right,
@@ -12,17 +12,17 @@ use crate::{
     },
 };
 
-/// The half of an accessRight that decides.
+/// The permission list of an accessRight that is evaluated.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Privileges {
-    /// `permissions`: about the resources that name it.
+    /// `permissions`, which govern the resources that reference the accessRight.
     OverOthers,
-    /// `selfPermissions`: about itself, and about a change of the policies of a resource.
+    /// `selfPermissions`, which govern the accessRight itself and changes to a resource's policies.
     OverItself,
 }
 
 impl<E> RightsCheck<'_, E> {
-    /// Decides by one accessRight.
+    /// Evaluates one accessRight.
     pub(super) fn by_right<'r>(
         &mut self,
         access_right: &'r Representation,
@@ -39,7 +39,7 @@ impl<E> RightsCheck<'_, E> {
         }
     }
 
-    /// Decides by several accessRights, of which one is enough. If none exists, the default right decides.
+    /// Evaluates several accessRights, any of which can grant access. If none exists, the default access right applies.
     pub(super) fn by_policies<'r>(
         &mut self,
         uris: &'r [String],
@@ -76,7 +76,7 @@ impl<E> RightsCheck<'_, E> {
         let mut is_known = false;
         for (at, rule) in rules.enumerate() {
             let allows = rule.terms.allows(operation, self.circumstances);
-            // A rule whose conditions do not hold does not even tell that the resource exists.
+            // A rule whose conditions are not met does not even reveal that the resource exists.
             let tells = !is_known && rule.terms.allows(rule.terms.operations, self.circumstances);
             if (allows || tells) && (rule.names(&originator) || self.is_in_group(&rule)?) {
                 if allows {

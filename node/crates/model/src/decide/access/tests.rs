@@ -3,7 +3,7 @@ use crate::fixture;
 
 const A: &str = "/m2m/applications/a";
 
-/// Checks the decision of an accessRight with these permissions about an entity that needs READ.
+/// Checks whether an accessRight with these permissions grants READ to an entity.
 fn check(permissions: &[(&str, &str)], entity: &str, expected: Result<(), StatusCode>) {
     let scl = fixture::scl();
     let right = fixture::representation(
@@ -16,7 +16,7 @@ fn check(permissions: &[(&str, &str)], entity: &str, expected: Result<(), Status
     };
     let found = decide(&scl, &governing, Some(&right), &Entity(entity.into()), Flag::Read);
     if found.as_ref().is_err_and(|refusal| refusal.status == StatusCode::NotFound) {
-        assert_eq!(found, Err(Refusal::not_found()), "hidden looks absent");
+        assert_eq!(found, Err(Refusal::not_found()), "a hidden resource must look like a missing one");
     }
     assert_eq!(found.map_err(|refusal| refusal.status), expected, "{permissions:?} for {entity}");
 }
@@ -51,7 +51,7 @@ fn permissions_decide_by_holder_and_flag() {
         (&[("READ", "domain:http://gw.example.org/m2")], remote, hidden),
         (&[("READ", "domain:example.net")], A, Ok(())),
         (&[("READ", "domain:example.net")], "urn:some:body", hidden),
-        // A bare name is an application's, whoever uses it.
+        // A bare name always denotes an application.
         (&[("READ", "ref:/m2m/applications/a")], "a", Ok(())),
         (&[("READ", "ref:a")], A, Ok(())),
         (&[("READ", "ref:http://GW.example.org:80/m2m/applications/x")], remote, Ok(())),
@@ -67,7 +67,7 @@ fn permissions_decide_by_holder_and_flag() {
 }
 
 #[test]
-fn a_right_that_cannot_be_retrieved_is_the_default_right() {
+fn an_unavailable_access_right_falls_back_to_the_default() {
     let scl = fixture::scl();
     let governing = GoverningRight::AccessRight {
         uri: "/m2m/accessRights/gone".into(),
@@ -85,7 +85,7 @@ fn a_right_that_cannot_be_retrieved_is_the_default_right() {
 }
 
 #[test]
-fn the_applications_of_an_scl_count_where_it_announces() {
+fn applications_of_the_announcing_scl_have_access() {
     let scl = fixture::scl();
     let announcer = Some(Entity("http://gw.example.org/m2m".into()));
     let right = GoverningRight::Default(DefaultRight { announcer, ..DefaultRight::nobody() });
@@ -106,7 +106,7 @@ fn the_applications_of_an_scl_count_where_it_announces() {
 }
 
 #[test]
-fn a_subscription_is_its_creators_and_readable_with_strong_rights() {
+fn a_subscription_belongs_to_its_creator_and_is_readable_with_the_delete_flag() {
     let scl = fixture::scl();
     let owner = DefaultRight { owners: vec![Entity(A.into())], announcer: None };
     let governing = GoverningRight::Creator {
@@ -163,7 +163,7 @@ fn linked(link: &str) -> Option<Arc<Representation>> {
     Some(Arc::new(announce::registered(ids.iter().map(named).collect())))
 }
 
-/// Like `check`, for holders that need look-ups; also compares the look-ups made.
+/// Like `check`, for holders that need lookups; also checks which lookups are made.
 fn check_with(permissions: &[(&str, &str)], entity: &str, expected: Result<(), StatusCode>, asked: &[&str]) {
     check_at(&fixture::scl(), permissions, entity, expected, asked);
 }
@@ -200,7 +200,7 @@ fn check_at(
 }
 
 #[test]
-fn groups_and_scls_hold_for_those_who_belong_to_them() {
+fn group_and_scl_holders_grant_access_to_their_members() {
     let (g, h, s) = ("/m2m/groups/g", "http://other.example.org/m2m/groups/h", "/m2m/scls/s");
     let denied = Err(StatusCode::PermissionDenied);
     let hidden = Err(StatusCode::NotFound);
@@ -220,7 +220,7 @@ fn groups_and_scls_hold_for_those_who_belong_to_them() {
         ),
         (&[("READ", "ref:/m2m/groups/none")], A, hidden, &["/m2m/groups/none"]),
         (&[("WRITE", "ref:/m2m/groups/g")], A, denied, &[g]),
-        // Permissions that need no look-up are checked first, then those that would grant the flag.
+        // Permissions that need no lookup are checked first, then those that would grant the flag.
         (&[("READ", "ref:/m2m/groups/g"), ("READ", "app:a")], A, Ok(()), &[]),
         (&[("WRITE", "ref:/m2m/groups/none"), ("READ", "ref:/m2m/groups/g")], A, Ok(()), &[g]),
         (&[("WRITE", "app:a"), ("WRITE", "ref:/m2m/groups/g")], A, denied, &[]),
@@ -229,7 +229,7 @@ fn groups_and_scls_hold_for_those_who_belong_to_them() {
         (&[("READ", "ref:http://gw.example.org/m2m")], far, Ok(()), &[]),
         (&[("READ", "ref:http://gw.example.org/m2")], far, hidden, &[]),
         (&[("READ", "ref:http://alone.example.org/m2m")], "/m2m/scls/alone", Ok(()), &["/m2m/scls/alone"]),
-        // Of two SCLs with the same link the older one is meant.
+        // If two SCLs have the same link, the link denotes the older one.
         (&[("READ", "ref:http://gw.example.org/m2m")], s, Ok(()), &[s, attk, s]),
         (&[("READ", "ref:http://gw.example.org/m2m")], attk, hidden, &[attk, attk, s]),
         (&[("READ", "ref:/m2m/scls/s")], far, Ok(()), &[s]),
@@ -241,8 +241,8 @@ fn groups_and_scls_hold_for_those_who_belong_to_them() {
 }
 
 #[test]
-fn another_scl_as_holder_lets_no_application_of_this_one_in() {
-    // Every authority means this SCL, and so does that of a gateway's link.
+fn a_remote_scl_as_holder_grants_nothing_to_local_applications() {
+    // Every authority denotes this SCL, including the authority in a gateway's link.
     let scl = Scl { authorities: Vec::new(), ..fixture::scl() };
     let s = "/m2m/scls/s";
     let hidden = Err(StatusCode::NotFound);
@@ -262,7 +262,7 @@ fn another_scl_as_holder_lets_no_application_of_this_one_in() {
 }
 
 #[test]
-fn a_right_with_many_groups_asks_for_no_more_than_it_may() {
+fn holder_lookups_are_limited() {
     let names: Vec<String> = (0..HOLDERS_MAX + 5).map(|n| format!("ref:/m2m/groups/n{n}")).collect();
     let permissions: Vec<(&str, &str)> = names.iter().map(|name| ("READ", name.as_str())).collect();
     let asked: Vec<String> = (0..HOLDERS_MAX).map(|n| format!("/m2m/groups/n{n}")).collect();
@@ -271,7 +271,7 @@ fn a_right_with_many_groups_asks_for_no_more_than_it_may() {
 }
 
 #[test]
-fn a_decision_is_explained_by_what_made_it() {
+fn an_explanation_names_the_deciding_rule() {
     let scl = fixture::scl();
     let right = fixture::representation(
         ResourceType::AccessRight,
@@ -289,7 +289,7 @@ fn a_decision_is_explained_by_what_made_it() {
     let lets_in = "there is no accessRightID: the default access right lets in /m2m/applications/a";
     let holds = "the accessRight /m2m/accessRights/r holds, the accessRightID of /m2m/containers/c";
     let gone = "there is no accessRight /m2m/accessRights/r, the accessRightID of /m2m/containers/c, or it cannot be \
-                retrieved: the default access right lets in /m2m/applications/a";
+                retrieved: the default access right allows /m2m/applications/a";
     for (governing, resolved, entity, expected) in [
         (&GoverningRight::Default(owner()), None, A, &[lets_in, "/m2m/applications/a is among them"][..]),
         (&GoverningRight::Default(owner()), None, "x", &[lets_in, "x is not among them"]),
@@ -297,7 +297,7 @@ fn a_decision_is_explained_by_what_made_it() {
             &GoverningRight::Default(owner()),
             None,
             "/m2m",
-            &[lets_in, "/m2m is this SCL, which may do everything"],
+            &[lets_in, "/m2m is this SCL, which has full access"],
         ),
         (&by_right, None, "x", &[gone, "x is not among them"]),
         (
@@ -320,8 +320,8 @@ fn a_decision_is_explained_by_what_made_it() {
             Some(&right),
             "/m2m/applications/b",
             &[
-                "this is a subscription: its creator /m2m/applications/c may do everything, and who has the flag DELETE \
-                 on what it watches may read it",
+                "this is a subscription: its creator /m2m/applications/c has full access, and entities with the DELETE flag \
+                 on the subscribed-to resource may read it",
                 holds,
                 "a permission gives /m2m/applications/b DISCOVER by all, and no permission gives it DELETE",
             ],

@@ -25,7 +25,7 @@ fn describe(target: &Target) -> String {
 }
 
 #[test]
-fn paths_lead_to_resources_instances_and_attributes() {
+fn paths_resolve_to_resources_instances_and_attributes() {
     let c = "applications/a/containers/c";
     for (target, expected) in [
         ("", "sclBase"),
@@ -73,7 +73,7 @@ fn paths_lead_to_resources_instances_and_attributes() {
 }
 
 #[test]
-fn methods_exist_as_the_tables_say() {
+fn supported_methods_match_the_tables() {
     use Method::{Create, Delete, Execute, Notify, Retrieve, Update};
     let c = "applications/a/containers/c";
     for (target, allowed) in [
@@ -102,7 +102,7 @@ fn methods_exist_as_the_tables_say() {
 }
 
 #[test]
-fn what_has_no_such_method_is_governed_as_if_it_had() {
+fn an_unsupported_method_has_the_same_governing_right() {
     for target in ["applications/a/containers/c/contentInstances/latest", "applications/a"] {
         let found = |method| {
             let request = fixture::request(method, target, Body::None);
@@ -117,7 +117,7 @@ fn what_has_no_such_method_is_governed_as_if_it_had() {
 }
 
 #[test]
-fn the_right_that_governs_follows_the_table() {
+fn the_governing_right_matches_the_table() {
     let c = "applications/a/containers/c";
     let right = |uri: &str| format!("right {uri}");
     let owners = |owners: &[&str]| format!("owners {}", owners.join(" "));
@@ -155,7 +155,7 @@ fn the_right_that_governs_follows_the_table() {
 }
 
 #[test]
-fn applications_of_an_scl_are_let_in_to_announcements_only() {
+fn applications_of_an_scl_can_access_only_announcements() {
     let base = Entity("http://gw.example.org/m2m".into());
     let mut memory = fixture::tree();
     let link = ("link", fixture::text("http://gw.example.org/m2m/applications/x"));

@@ -1,12 +1,12 @@
-//! Subscriptions at the members of a group with an aggregateURI: splits them into the aggregation and the subscription
-//! sent to each member.
+//! Splits a subscription to a group's members that has an aggregateURI into the aggregation and the subscription sent
+//! to each member.
 
 use super::{Policy, TargetState, Write, assigned, body, modes, quota, rules};
 use crate::{
     Body, Operation, Path, Refusal, RequestPrimitive, ResourceType, Scl, StatusCode, Timestamp, Value,
 };
 
-/// Returns the command that creates the aggregation for `request`, which subscribes at the members. `others` is the
+/// Returns the command that creates the aggregation for `request`, which subscribes to the members. `others` is the
 /// number of aggregations in the group, `resources` the number of resources in its subtree.
 pub fn aggregation(
     scl: &Scl,
@@ -18,14 +18,14 @@ pub fn aggregation(
 ) -> Result<Operation, Refusal> {
     let most = policy.aggregations_per_group_max;
     if most > 0 && others >= most as usize {
-        let why = format!("aggregateURI: a group has at most {most} aggregations");
+        let why = format!("aggregateURI: a group can have at most {most} aggregations");
         return Err(Refusal::new(StatusCode::Forbidden, why));
     }
     quota::resources(policy, resources)?;
     let mut representation = body::resource(request.body.clone(), ResourceType::Subscription)?;
     modes(&representation, |attribute| attribute.create)?;
     representation.remove("id");
-    // The criteria apply at the members; the aggregation sends on everything that it receives.
+    // The members apply the criteria; the aggregation forwards everything that it receives.
     representation.remove("filterCriteria");
     for name in ["creationTime", "lastModifiedTime"] {
         representation.set(name, Value::Datetime(at));
@@ -42,8 +42,9 @@ pub fn aggregation(
     })
 }
 
-/// Turns the request into the one for the members: they notify the aggregation at once. Delays apply when the
-/// aggregation notifies its receiver; the minimum time between notifies applies at the members too.
+/// Converts the request into the request for the members, which notify the aggregation without delay. The
+/// delayTolerance applies when the aggregation notifies its receiver; the minimum interval between notifications also
+/// applies to the members.
 pub fn for_members(request: &mut RequestPrimitive, contact: Option<String>) {
     let Body::Representation(subscription) = &mut request.body else { return };
     subscription.remove("aggregateURI");

@@ -1,9 +1,9 @@
-//! Determines the stored value of announceTo (docs/standard/procedures.md 10.1, 10.2): the requested one, or else that
-//! of the issuer's application or of the operator, reduced to the SCLs registered here. If none of these wants an
-//! announcement, `assigned` sets the default.
+//! Determines the stored value of announceTo (docs/standard/procedures.md 10.1, 10.2): the requested value, or else the
+//! default of the issuer's application or of the operator, reduced to the SCLs registered here. If none of these
+//! specifies an announcement, `assigned` sets the default.
 //!
-//! The SCLs and the issuer's application are in other subtrees, so the caller provides a look-up. The look-up may end
-//! the check, which is then repeated once the answer is known; the request is not changed before the check succeeds.
+//! The SCLs and the issuer's application are in other subtrees, so the caller provides a lookup. The lookup may abort
+//! the check, which is retried once the result is available; the request is not changed until the check succeeds.
 
 use super::{Policy, rules};
 use crate::{
@@ -17,11 +17,11 @@ use crate::{
 use std::sync::Arc;
 
 /// Sets announceTo in a write of an announceable resource; other requests are not changed. `lookup` returns resources
-/// from any shard. It must return "none" only if that is certain, because SCLs that are not registered are dropped. The
-/// outer error is that of `lookup`.
+/// from any shard. It must return `None` only if the resource certainly does not exist, because unregistered SCLs are
+/// dropped. The outer error comes from `lookup`.
 ///
 /// # Errors
-/// Those of `lookup`.
+/// Returns any error from `lookup`.
 pub fn announcement<E>(
     scl: &Scl,
     policy: &Policy,
@@ -47,7 +47,7 @@ pub fn announcement<E>(
             Ok(to) => Some(to),
             Err(refusal) => return Ok(Err(refusal)),
         },
-        Some(_) => return Ok(Err(Refusal::attribute(ANNOUNCE_TO, "a value of another type was expected"))),
+        Some(_) => return Ok(Err(Refusal::attribute(ANNOUNCE_TO, "the value has the wrong type"))),
         None => resolver.default_announce_to(policy, request, &admission.target, resource_type)?,
     };
     if let Some(to) = announce_to {
@@ -67,7 +67,7 @@ fn put(request: &mut RequestPrimitive, value: Value) {
 }
 
 fn inactive() -> Refusal {
-    let why = format!("{ANNOUNCE_TO}: activated=FALSE is for a CREATE; an empty sclList ends announcements");
+    let why = format!("{ANNOUNCE_TO}: activated=FALSE is allowed only in a CREATE; use an empty sclList to remove announcements");
     Refusal::new(StatusCode::Forbidden, why)
 }
 
@@ -162,8 +162,8 @@ impl<E, L: FnMut(SubtreeLookup<'_>) -> Result<Option<Arc<Representation>>, E>> A
     }
 
     /// Applies the same rules to partial addressing below announceTo (docs/standard/procedures.md 6). An added SCL must
-    /// be registered, because dropping it would leave nothing to add. Edits are logged as edits, so that simultaneous
-    /// edits of different entries all survive; only activating a list replaces the whole attribute.
+    /// be registered, because dropping it would leave nothing to add. The log carries the edit, so that concurrent
+    /// edits of different entries are all kept; only activating a list replaces the whole attribute.
     fn resolve_edit(
         &mut self,
         request: &mut RequestPrimitive,
@@ -204,7 +204,7 @@ impl<E, L: FnMut(SubtreeLookup<'_>) -> Result<Option<Arc<Representation>>, E>> A
                 {
                     Ok(Some(address)) => *uri = address,
                     Ok(None) => {
-                        let why = format_args!("{uri} is no SCL that is registered here");
+                        let why = format_args!("{uri} is not a registered SCL");
                         return Ok(Err(Refusal::attribute(ANNOUNCE_TO, why)));
                     }
                     Err(refusal) => return Ok(Err(refusal)),
@@ -246,7 +246,8 @@ impl<E, L: FnMut(SubtreeLookup<'_>) -> Result<Option<Arc<Representation>>, E>> A
             Target::Resource { path, .. } | Target::Attribute { path, .. } => *path == issuer,
             _ => false,
         };
-        // An application that is just registering does not exist yet, and its own announceTo is no default for itself.
+        // An application that is registering does not exist yet, and an application's announceTo is not a default for
+        // the application itself.
         let registers = request.method == Method::Create && resource_type == ResourceType::Application;
         if !own && !registers {
             let Some(application) = (self.lookup)(SubtreeLookup::At(&issuer))? else { return Ok(None) };
@@ -306,7 +307,7 @@ impl<E, L: FnMut(SubtreeLookup<'_>) -> Result<Option<Arc<Representation>>, E>> A
 }
 
 fn too_many() -> Refusal {
-    Refusal::attribute(ANNOUNCE_TO, format_args!("more than {SCLS_MAX} SCLs in sclList"))
+    Refusal::attribute(ANNOUNCE_TO, format_args!("sclList has more than {SCLS_MAX} SCLs"))
 }
 
 fn announce_to(activated: Option<bool>, scls: Vec<String>) -> Struct {

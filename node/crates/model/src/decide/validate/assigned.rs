@@ -36,8 +36,8 @@ pub(super) fn default(policy: &Policy, attribute: &AttributeDef) -> Option<Value
         ("consistencyStrategy", _) => Some(text("ABANDON_MEMBER")),
         // For an m2mPoc; issuers cannot set onlineStatus of an scl.
         ("onlineStatus", _) => Some(text("ONLINE")),
-        // Announceable resources always have announceTo; their announcements do not. Values wanted by applications or
-        // the operator were set before (`announce`).
+        // Announceable resources always have announceTo; their announcements do not. `announce` has already set any
+        // default of the application or the operator.
         ("announceTo", _) if attribute.response == Mode::MandatoryIfAssigned => Some(Value::Struct(Struct {
             name: "AnnounceTo",
             fields: vec![("activated", Value::Bool(false)), ("sclList", Value::List(Vec::new()))],
@@ -56,8 +56,8 @@ pub(super) fn default(policy: &Policy, attribute: &AttributeDef) -> Option<Value
 /// The value for "no limit", as in OpenMTC.
 const UNLIMITED: i64 = -1;
 
-/// Applies the policy to a given value: reduces limits to those of the operator (returned as M*), and removes repeated
-/// members of a group.
+/// Applies the policy to a given value: caps limits at the operator's limits (returned as M*), and removes duplicate
+/// group members.
 pub(super) fn within_policy(scl: &Scl, policy: &Policy, attribute: &str, value: Value) -> Value {
     match (attribute, value) {
         ("maxNrOfInstances", Value::Long(wanted)) => Value::Long(clip(wanted, policy.instances_max)),
@@ -73,7 +73,7 @@ pub(super) fn within_policy(scl: &Scl, policy: &Policy, attribute: &str, value: 
     }
 }
 
-/// Limits a value. Zero and negative values ask for no limit.
+/// Caps a value at `max`. Zero and negative values mean "unlimited".
 fn clip(value: i64, max: i64) -> i64 {
     if max > 0 && (value <= 0 || value > max) { max } else { value }
 }
@@ -103,7 +103,7 @@ pub(super) fn at_create(
             representation.set("referencePoint", text(over));
         }
         ResourceType::Subscription => {
-            // A polled channel is recognised by its address alone, because it may be in another shard.
+            // A polled channel is recognized by its address alone, because it may be in another shard.
             let contact = representation.text("contact").and_then(|contact| scl.local_path(contact));
             let polled = contact.is_some_and(|contact| channel::contacted_at(&contact).is_some());
             let how = if polled { "SYNCHRONOUS" } else { "ASYNCHRONOUS" };
@@ -111,7 +111,7 @@ pub(super) fn at_create(
             representation.set("subscriberId", text(&request.requesting_entity.0));
         }
         ResourceType::NotificationChannel | ResourceType::CommunicationChannel => {
-            // These URIs are passed on to others, who may be anywhere, so they are absolute.
+            // These URIs are absolute because they are shared with remote parties.
             let origin = origin(scl, policy, request);
             let door = |segment| Value::Text(format!("{origin}{}", scl.address(&path.child(segment))));
             representation.set("contactURI", door(channel::CONTACT));
@@ -121,15 +121,15 @@ pub(super) fn at_create(
             };
             representation.set("channelData", Value::Struct(data));
         }
-        // The resource had no name when the creator wrote this attribute, so its value cannot be right.
+        // The resource had no name when the creator wrote this attribute, so the given value cannot be correct.
         ResourceType::MgmtCmd => representation.set("execEnable", below("execEnable")),
         _ => {}
     }
 }
 
-/// Returns the origin for local addresses that are passed on to others: the one at which the issuer reached this SCL,
-/// since it is known to work, else the configured one. Empty if none is known: the address is then only valid within
-/// this SCL.
+/// Returns the origin for local addresses that are shared with others: the origin at which the issuer reached this SCL,
+/// because it is known to work, or else the configured one. Empty if neither is known; the address is then valid only
+/// within this SCL.
 fn origin(scl: &Scl, policy: &Policy, request: &RequestPrimitive) -> String {
     let configured = policy.public_uri.as_deref().map(str::to_owned);
     let origin = request.reached_at.clone().or(configured);

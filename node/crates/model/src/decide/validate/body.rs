@@ -1,4 +1,4 @@
-//! Checks that a body fits the target of a request.
+//! Checks that a request's body matches its target.
 
 use crate::{
     Body, Refusal, Representation, ResourceType, StatusCode, Value, partial,
@@ -51,15 +51,15 @@ pub(super) fn element(body: Body, field: &'static FieldDef) -> Result<Value, Ref
     let name = field.name;
     match body {
         Body::Attribute { name: sent, .. } if sent != name => {
-            Err(Refusal::attribute(&sent, format_args!("{name} was expected")))
+            Err(Refusal::attribute(&sent, format_args!("expected {name}")))
         }
         Body::Attribute { value, .. } if fits(field.shape, &value) => Ok(value),
-        Body::Attribute { .. } => Err(Refusal::attribute(name, "a value of another type was expected")),
-        other => Err(unfit(other, &format!("the element {name} alone"))),
+        Body::Attribute { .. } => Err(Refusal::attribute(name, "the value has the wrong type")),
+        other => Err(unfit(other, &format!("only the element {name}"))),
     }
 }
 
-/// Sets the name of an entry; a given name must be the same.
+/// Sets the name of an entry. If the entry already has a name, the two must match.
 pub(super) fn keep_name(entry: &mut Value, field: &'static FieldDef, name: &str) -> Result<(), Refusal> {
     let Value::Struct(fields) = entry else { return Ok(()) };
     let current_name = partial::entry_name(&Value::Struct(fields.clone())).map(str::to_owned);
@@ -67,7 +67,7 @@ pub(super) fn keep_name(entry: &mut Value, field: &'static FieldDef, name: &str)
         Some(current_name) if current_name == name.strip_prefix('/').unwrap_or(name) => Ok(()),
         Some(current_name) => Err(Refusal::attribute(
             field.name,
-            format_args!("{current_name} is not {name}, which is addressed"),
+            format_args!("{current_name} does not match the addressed entry {name}"),
         )),
         None => {
             let has_id = struct_def(fields.name).is_some_and(|def| def.fields.iter().any(|f| f.name == "id"));
@@ -79,8 +79,8 @@ pub(super) fn keep_name(entry: &mut Value, field: &'static FieldDef, name: &str)
     }
 }
 
-/// Returns a notify, a collection of them, or the answer to an asynchronous request; for a channel that carries
-/// requests also a request.
+/// Returns a notify, notifyCollection or responseNotify (the response to an asynchronous request). Also accepts a
+/// request if the channel carries requests.
 pub(super) fn notification(body: Body, takes_requests: bool) -> Result<Struct, Refusal> {
     match body {
         Body::Message(message) if takes_requests && message.name == "RequestNotify" => Ok(message),
@@ -96,17 +96,17 @@ pub(super) fn notification(body: Body, takes_requests: bool) -> Result<Struct, R
 pub(super) fn unfit(body: Body, expected: &str) -> Refusal {
     match body {
         Body::Malformed(refusal) => refusal,
-        Body::None => Refusal::new(StatusCode::BadRequest, format!("no body: {expected} was expected")),
+        Body::None => Refusal::new(StatusCode::BadRequest, format!("missing body: expected {expected}")),
         Body::Raw { content_type, .. } => Refusal::new(
             StatusCode::UnsupportedMediaType,
-            format!("{content_type}: {expected} in XML or JSON was expected"),
+            format!("{content_type}: expected {expected} in XML or JSON"),
         ),
-        _ => Refusal::new(StatusCode::BadRequest, format!("{expected} was expected")),
+        _ => Refusal::new(StatusCode::BadRequest, format!("expected {expected}")),
     }
 }
 
-/// Returns true if a value matches the shape. The decoder used the first type with an attribute of this name; only here
-/// the actual type is known.
+/// Returns true if a value matches the shape. The decoder used the first type with an attribute of this name; the
+/// actual type is known only here.
 fn fits(shape: Shape, value: &Value) -> bool {
     match (shape, value) {
         (Shape::Uri | Shape::String | Shape::Time | Shape::Enum(_), Value::Text(_))

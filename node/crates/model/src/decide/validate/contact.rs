@@ -7,11 +7,12 @@ use crate::{
 };
 use std::sync::Arc;
 
-/// Refuses a subscription whose contact names a channel that does not exist: nobody could poll the notifies. Other
-/// requests are accepted. `lookup` must return "none" only if that is certain. The outer error is that of `lookup`.
+/// Rejects a subscription whose contact refers to a channel that does not exist, because its notifications could never
+/// be polled. Other requests are accepted. `lookup` must return `None` only if the channel certainly does not exist.
+/// The outer error comes from `lookup`.
 ///
 /// # Errors
-/// Those of `lookup`.
+/// Returns any error from `lookup`.
 pub fn contact<E>(
     scl: &Scl,
     request: &RequestPrimitive,
@@ -30,7 +31,7 @@ pub fn contact<E>(
     Ok(match lookup(SubtreeLookup::At(&channel))? {
         Some(_) => Ok(()),
         None => {
-            let why = format_args!("there is no channel {}: create it first", scl.address(&channel));
+            let why = format_args!("channel {} does not exist; create it first", scl.address(&channel));
             Err(Refusal::attribute("contact", why))
         }
     })
@@ -62,7 +63,7 @@ mod tests {
         let channel = |name: &str| format!("/m2m/applications/a/notificationChannels/{name}/contact");
         assert_eq!(refused(&channel("there")), None);
         let why =
-            "contact: there is no channel /m2m/applications/a/notificationChannels/none: create it first";
+            "contact: channel /m2m/applications/a/notificationChannels/none does not exist; create it first";
         assert_eq!(refused(&channel("none")).as_deref(), Some(why));
         assert_eq!(refused("http://b.example.org/notificationChannels/none/contact"), None);
         assert_eq!(refused("/m2m/applications/a"), None);

@@ -24,8 +24,8 @@ impl Write<'_> {
                     _ => Execution::Action { path: path.clone(), attribute },
                 }
             }
-            // `admit` refuses all other targets.
-            _ => return Err(Refusal::new(StatusCode::MethodNotAllowed, "nothing is executed here")),
+            // `admit` rejects all other targets.
+            _ => return Err(Refusal::new(StatusCode::MethodNotAllowed, "this resource cannot be executed")),
         };
         Ok(Operation::Execute(execution))
     }
@@ -64,7 +64,7 @@ fn arguments(body: Body) -> Result<Option<Struct>, Refusal> {
         Body::None => Ok(None),
         Body::Attribute { name, value: Value::Struct(arguments) } if name == ARGUMENTS => Ok(Some(arguments)),
         Body::Malformed(refusal) => Err(refusal),
-        _ => Err(Refusal::attribute(ARGUMENTS, "nothing or these were expected as the body")),
+        _ => Err(Refusal::attribute(ARGUMENTS, "expected this element or an empty body")),
     }
 }
 

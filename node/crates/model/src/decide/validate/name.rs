@@ -18,20 +18,20 @@ pub(super) fn chosen_name(
     let name = match id {
         None => return Ok(holds::fixed_name(collection_type, resource_type).map(str::to_owned)),
         Some(Value::Text(name)) => name,
-        Some(_) => return Err(Refusal::attribute(attribute, "is not a name")),
+        Some(_) => return Err(Refusal::attribute(attribute, "is not a valid name")),
     };
     if let Some(fixed) = holds::fixed_name(collection_type, resource_type) {
-        let wrong = || Refusal::attribute(attribute, format_args!("is {fixed} here"));
+        let wrong = || Refusal::attribute(attribute, format_args!("must be {fixed} in this collection"));
         return if name == fixed { Ok(Some(name)) } else { Err(wrong()) };
     }
     if !fits(collection, &name) {
         return Err(Refusal::attribute(
             attribute,
-            "is empty, too long, or has a slash or a control character",
+            "is empty, too long, or contains a slash or a control character",
         ));
     }
     if holds::is_reserved(collection_type, &name) {
-        return Err(Refusal::attribute(attribute, format_args!("{name} is reserved here")));
+        return Err(Refusal::attribute(attribute, format_args!("{name} is reserved in this collection")));
     }
     if resource_type == ResourceType::ContentInstance && record::instance_sequence(&name).is_some() {
         let info = format!("{attribute}: {name} is reserved for generated names");
@@ -40,12 +40,12 @@ pub(super) fn chosen_name(
     Ok(Some(name))
 }
 
-/// Number of segments to leave free below a resource that can contain others of its kind. The longest path needed is a
-/// part of an attribute of a subscription to its contentInstances
+/// Number of path segments to reserve below a resource that can be nested. The longest path needed is part of an
+/// attribute of a subscription to its contentInstances
 /// (`contentInstances/subscriptions/<s>/filterCriteria/attributeAccessor`); one segment is spare.
 const BELOW: usize = 6;
 
-/// Refuses resources that are nested so deeply that their parts could not be addressed.
+/// Rejects resources that are nested so deeply that their parts could not be addressed.
 pub(super) fn has_room(path: &Path, resource_type: ResourceType) -> Result<(), Refusal> {
     let def = resource_type.def();
     let takes_its_like = def.category != Category::Collection && def.create_in != MethodSupport::No;
@@ -53,7 +53,7 @@ pub(super) fn has_room(path: &Path, resource_type: ResourceType) -> Result<(), R
     if (resource_type.is_container() || takes_its_like) && depth + BELOW > SEGMENTS_MAX {
         let most = SEGMENTS_MAX - BELOW;
         let attribute = resource_type.id_attribute().map_or("id", |attribute| attribute.field.name);
-        let why = format_args!("stands too deep: its path has {depth} segments, {most} are allowed");
+        let why = format_args!("is nested too deeply: its path has {depth} segments, {most} are allowed");
         return Err(Refusal::attribute(attribute, why));
     }
     Ok(())

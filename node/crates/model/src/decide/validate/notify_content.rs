@@ -1,11 +1,11 @@
-//! The contentInstances that a notify stores in a container (docs/standard/procedures.md 8.6).
+//! The contentInstances that a notification stores in a container (docs/standard/procedures.md 8.6).
 //!
-//! A notify about contentInstances stores the instances that it carries, one by one, with their ids and times. Any
-//! other notify stores one instance whose content is the representation, in its original media type, so that a notify
-//! always stores its content. A notifyCollection stores the instances of all its notifies in order.
+//! A notification about contentInstances stores each instance that it carries, with its id and times. Any other
+//! notification stores one instance whose content is the representation, in its original media type, so that a
+//! notification's content is always stored. A notifyCollection stores the instances of all its notifications in order.
 //!
-//! This crate does not parse documents: the caller parses the representation, and puts the result in place of the
-//! document if [`carries_instances`] returns true.
+//! This crate does not parse documents: the caller parses the representation, and replaces the document with the result
+//! if [`carries_instances`] returns true.
 
 use super::{body::unfit, name};
 use crate::{
@@ -14,11 +14,11 @@ use crate::{
 };
 use bytes::Bytes;
 
-/// The attributes of an instance that are kept; the new container sets the others.
+/// The instance attributes that are copied; the destination container sets the others.
 const KEPT: [&str; 5] = ["creationTime", "delayTolerance", "searchStrings", "contentTypes", "content"];
 
-/// Returns true for an instance, or for contentInstances, whose instances can be stored as they are. Instances without
-/// content (metaDataOnly) cannot.
+/// Returns true for an instance or a contentInstances collection whose instances can be stored unchanged. Instances
+/// without content (metaDataOnly) cannot.
 pub fn carries_instances(representation: &Representation) -> bool {
     instances(representation).is_some_and(|all| all.iter().all(|one| one.get("content").is_some()))
 }
@@ -49,7 +49,7 @@ pub(super) fn instances_to_store(collection: &Path, body: Body) -> Result<Vec<Re
             let mut all = Vec::new();
             for (_, value) in several.fields {
                 let Value::Struct(notify) = value else {
-                    return Err(Refusal::attribute("notify", "a notify was expected"));
+                    return Err(Refusal::attribute("notify", "expected a notify element"));
                 };
                 all.extend(of_notify(collection, notify)?);
             }
@@ -62,7 +62,7 @@ pub(super) fn instances_to_store(collection: &Path, body: Body) -> Result<Vec<Re
 fn of_notify(collection: &Path, mut notify: Struct) -> Result<Vec<Representation>, Refusal> {
     let position = notify.fields.iter().position(|(name, _)| *name == "representation");
     let (content_type, bytes) = match position.map(|at| notify.fields.swap_remove(at).1) {
-        // With noRepresentation the instance itself is the information.
+        // With noRepresentation, an empty instance records that the notification arrived.
         None => (None, Bytes::new()),
         Some(Value::Binary { content_type, bytes }) => (content_type, bytes),
         Some(Value::Resource(carried)) if carries_instances(&carried) => {
@@ -71,7 +71,7 @@ fn of_notify(collection: &Path, mut notify: Struct) -> Result<Vec<Representation
                 .map(|instance| storable_instance(collection, instance))
                 .collect());
         }
-        Some(_) => return Err(Refusal::attribute("representation", "base64Binary was expected")),
+        Some(_) => return Err(Refusal::attribute("representation", "expected base64Binary")),
     };
     let content = Content { content_type, bytes, form: ContentForm::Binary };
     let mut representation = Representation::new(ResourceType::ContentInstance);

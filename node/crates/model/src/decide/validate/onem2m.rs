@@ -1,5 +1,5 @@
-//! The checks of a write that differ for oneM2M. The edge has checked the attributes against oneM2M's tables and given them the
-//! names under which they are stored; the limits of the operator hold as they do for ETSI M2M.
+//! oneM2M-specific validation of writes. The edge has already validated the attributes against the oneM2M tables and
+//! translated their names to the stored ones. The operator's limits apply as for ETSI M2M.
 
 use super::{Write, assigned, body, rules};
 use crate::{
@@ -8,7 +8,7 @@ use crate::{
 };
 
 impl Write<'_> {
-    /// Checks an UPDATE, which changes only what it names.
+    /// Validates an UPDATE, which changes only the attributes in the request.
     pub(super) fn patch(&self, path: &Path, body: Body) -> Result<Operation, Refusal> {
         let mut after = self.stored.representation.clone().ok_or_else(Refusal::not_found)?;
         let mut changes = body::child(body)?;
@@ -17,11 +17,11 @@ impl Write<'_> {
         if own != sent {
             return Err(Refusal::attribute(
                 &format!("m2m:{sent}"),
-                format_args!("the resource is an m2m:{own}"),
+                format_args!("the addressed resource is of type m2m:{own}"),
             ));
         }
         if after.resource_type != changes.resource_type && !after.resource_type.is_container() {
-            let why = "this resource stands for a real device, and changes by ETSI M2M only";
+            let why = "this resource represents a physical device and can be changed only through ETSI M2M";
             return Err(Refusal::new(StatusCode::NotImplemented, why));
         }
         if after.resource_type == ResourceType::Subscription && after.get(extra::TARGETS).is_none() {
@@ -29,7 +29,7 @@ impl Write<'_> {
             if let Some((name, _)) = changes.attributes.iter().find(|(name, _)| !is_shared(name)) {
                 return Err(Refusal::attribute(
                     name,
-                    "a subscription of ETSI M2M changes only its et and lbl",
+                    "only et and lbl of an ETSI M2M subscription can be changed",
                 ));
             }
         }
@@ -58,7 +58,7 @@ impl Write<'_> {
         match operation {
             Operation::CreateInstance { representation, .. } => {
                 if representation.datetime(extra::EXPIRY).is_some_and(|at| at <= self.at) {
-                    return Err(Refusal::attribute(extra::EXPIRY, "is not in the future"));
+                    return Err(Refusal::attribute(extra::EXPIRY, "must be in the future"));
                 }
                 if self.stored.updates > 0 {
                     let updates = i64::try_from(self.stored.updates).unwrap_or(i64::MAX);
@@ -69,7 +69,7 @@ impl Write<'_> {
                 if entity.0 != self.scl.base && entity.0 != self.scl.address(&path.subtree().path()) {
                     representation.set(extra::OWNER, Value::Text(entity.0.clone()));
                 }
-                // The edge has looked at each member.
+                // The edge has validated each member.
                 if representation.resource_type == ResourceType::Group {
                     representation.set("memberTypeValidated", Value::Bool(true));
                 }
@@ -79,8 +79,8 @@ impl Write<'_> {
         Ok(())
     }
 
-    /// Refuses an UPDATE of ETSI M2M that replaces policies of oneM2M along with other attributes: they decide about that change
-    /// themselves, by their selfPermissions.
+    /// Rejects an ETSI M2M UPDATE that replaces oneM2M policies along with other attributes, because the
+    /// selfPermissions of those policies govern their replacement.
     pub(super) fn keep_policies(&self, sent: &Representation, entity: &Entity) -> Result<(), Refusal> {
         let governed =
             self.stored.representation.as_ref().filter(|stored| stored.get(extra::POLICIES).is_some());
@@ -90,7 +90,7 @@ impl Write<'_> {
             {
                 Err(Refusal::attribute(
                     "accessRightID",
-                    "was set by oneM2M; change it alone, at its own address",
+                    "was set through oneM2M; change it with a partial UPDATE of this attribute",
                 ))
             }
             _ => Ok(()),

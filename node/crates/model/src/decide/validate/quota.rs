@@ -1,36 +1,36 @@
-//! The operator's quotas: limits on the number of resources in one place. 0 means no limit.
+//! The operator's quotas on resource counts and list sizes. 0 means no limit.
 //!
-//! The leader checks the counts before the command is logged. Simultaneous requests may therefore exceed a quota by
-//! their number, which is limited too.
+//! The leader checks the counts before the command is logged. Concurrent requests may therefore exceed a quota by their
+//! number, which is also limited.
 
 use super::Policy;
 use crate::{Refusal, Representation, ResourceType, StatusCode, Value};
 
-/// The entries of one half of an accessRight, in all its lists together, as a multiple of the limit for one list. Every request
-/// under the accessRight pays for reading them.
+/// Maximum total number of entries in an accessRight's permissions or selfPermissions, as a multiple of the limit for
+/// one list. Every request that the accessRight governs has to read them.
 const LISTS_PER_RIGHT_MAX: usize = 10;
 /// Maximum size of an instance's attributes other than its content and searchStrings. maxByteSize does not count them.
 const METADATA_BYTES_MAX: usize = 64 << 10;
 
-/// Checks that the subtree, which has `existing` named resources, may get another one.
+/// Checks that another resource may be added to a subtree with `existing` named resources.
 pub(super) fn resources(policy: &Policy, existing: u64) -> Result<(), Refusal> {
     check_count(existing, policy.resources_per_subtree_max, "resources in this subtree")
 }
 
-/// Checks that the resource, which has `existing` subscriptions, may get another one.
+/// Checks that another subscription may be added to a resource with `existing` subscriptions.
 pub(super) fn subscriptions(policy: &Policy, existing: u32) -> Result<(), Refusal> {
     let max = policy.subscriptions_per_resource_max;
     check_count(existing.into(), max.into(), "subscriptions on this resource")
 }
 
-/// Checks that the scl, which has `existing` m2mPocs, may get another one.
+/// Checks that another m2mPoc may be added to an scl with `existing` m2mPocs.
 pub(super) fn m2m_pocs(policy: &Policy, existing: usize) -> Result<(), Refusal> {
     check_count(existing as u64, policy.m2m_pocs_per_scl_max.into(), "m2mPocs of this scl")
 }
 
 fn check_count(existing: u64, max: u64, of: &str) -> Result<(), Refusal> {
     if max > 0 && existing >= max {
-        return Err(Refusal::new(StatusCode::Forbidden, format!("{existing} {of}, {max} are allowed")));
+        return Err(Refusal::new(StatusCode::Forbidden, format!("quota reached: {existing} {of}, {max} are allowed")));
     }
     Ok(())
 }
@@ -99,7 +99,7 @@ fn value_fits(policy: &Policy, name: &str, value: &Value, max: u32) -> Result<()
             let longest = entries.iter().map(String::len).max().unwrap_or(0);
             let allowed = policy.search_string_bytes_max;
             if name == "searchStrings" && allowed > 0 && longest > allowed as usize {
-                let why = format_args!("one of {longest} octets, {allowed} are allowed");
+                let why = format_args!("an entry has {longest} bytes, {allowed} are allowed");
                 return Err(Refusal::attribute(name, why));
             }
             Ok(())
@@ -107,7 +107,7 @@ fn value_fits(policy: &Policy, name: &str, value: &Value, max: u32) -> Result<()
         Value::Struct(list) => {
             entries_fit(name, list.fields.len(), max)?;
             list.fields.iter().try_for_each(|(_, entry)| {
-                // The refusal names the attribute, because that is what the issuer wrote.
+                // The rejection names the top-level attribute, because that is what the issuer wrote.
                 value_fits(policy, name, entry, policy.list_entries_max)
             })
         }

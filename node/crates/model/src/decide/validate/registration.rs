@@ -1,8 +1,8 @@
 //! Registration rules that depend on existing registrations, which may be in any subtree
 //! (docs/standard/procedures.md 2.1, 3.1).
 //!
-//! The `link` identifies an SCL and determines its rights, so it belongs to the SCL that registered it first. An
-//! application registers with its own SCL, so a registration whose issuer is another SCL came over mId and is refused.
+//! The `link` identifies an SCL and determines its permissions, so it belongs to the SCL that registered it first. An
+//! application registers with its own SCL, so a registration whose issuer is another SCL came over mId and is rejected.
 
 use crate::{
     Body, Method, Refusal, Representation, RequestPrimitive, ResourceType, Scl, StatusCode, Uri,
@@ -14,14 +14,14 @@ use crate::{
 };
 use std::{net::IpAddr, sync::Arc};
 
-/// Maximum number of segments in the path of a link; each one is a term of the index.
+/// Maximum number of path segments in a link; each segment is an index term.
 const LINK_SEGMENTS_MAX: usize = 16;
 
-/// Checks the CREATE of an scl or an application; other requests are accepted. `lookup` must return "none" only if that
-/// is certain. The outer error is that of `lookup`.
+/// Validates the CREATE of an scl or an application; other requests are accepted. `lookup` must return `None` only if
+/// there certainly is no match. The outer error comes from `lookup`.
 ///
 /// # Errors
-/// Those of `lookup`.
+/// Returns any error from `lookup`.
 pub fn registration<E>(
     scl: &Scl,
     request: &RequestPrimitive,
@@ -40,8 +40,8 @@ pub fn registration<E>(
     }
 }
 
-/// Checks that an authenticated issuer registers only itself, an application or an SCL under its own name. The SCL
-/// itself may register anybody. Without a name the SCL chooses one, which belongs to nobody else.
+/// Checks that an authenticated issuer registers an application or an SCL only under its own name. The SCL itself may
+/// register any name. If the request has no name, the SCL generates one that belongs to no other entity.
 ///
 /// # Errors
 /// `Forbidden`: the name belongs to another entity.
@@ -63,14 +63,14 @@ pub fn names_itself(scl: &Scl, request: &RequestPrimitive) -> Result<(), Refusal
         Some([of, id]) if of == collection && id == name => Ok(()),
         _ => {
             let own = scl.address(&request.target.child(name));
-            let why = format!("{attribute}: who registers {own} must be proved to be {own}");
+            let why = format!("{attribute}: registering {own} requires authentication as {own}");
             Err(Refusal::new(StatusCode::Forbidden, why))
         }
     }
 }
 
-/// Returns true if the host of an SCL's `link` belongs to this SCL: it is the sclId, alone or followed by a domain, or
-/// the address that the SCL connects from, or a name in its certificate.
+/// Returns true if the host in an SCL's `link` belongs to that SCL: the host is the sclId (optionally followed by a
+/// domain), the address from which the SCL connects, or a name in its certificate.
 pub fn link_is_own(scl_id: &str, link: &str, comes_from: IpAddr, certified: &[String]) -> bool {
     let link = normal(link);
     let Some(uri) = Uri::parse(&link) else { return false };
@@ -92,7 +92,7 @@ fn of_scl<E>(
     child: &Representation,
     mut lookup: impl FnMut(SubtreeLookup<'_>) -> Result<Option<Arc<Representation>>, E>,
 ) -> Result<Result<(), Refusal>, E> {
-    // Missing or invalid values are refused by the checks of modes and rules.
+    // The mode and rule checks reject missing or invalid values.
     let (Some(id), Some(link)) = (child.text("sclId"), child.text("link")) else { return Ok(Ok(())) };
     let link = normal(link);
     if link.split('/').count() > LINK_SEGMENTS_MAX + 3 {
@@ -100,19 +100,19 @@ fn of_scl<E>(
         return Ok(Err(Refusal::attribute("link", why)));
     }
     if means_this(scl, &link) {
-        return Ok(Err(link_refusal("means this SCL")));
+        return Ok(Err(link_refusal("refers to this SCL")));
     }
     let listing = lookup(SubtreeLookup::Overlapping(&link))?;
     let others = listing.iter().flat_map(|listing| announce::registered_in(listing));
     Ok(match others.into_iter().find(|other| other.id != id) {
-        Some(other) if other.uri == link => Err(link_refusal("is that of another registered SCL")),
-        Some(_) => Err(link_refusal("stands above or below that of another registered SCL")),
+        Some(other) if other.uri == link => Err(link_refusal("is already used by another registered SCL")),
+        Some(_) => Err(link_refusal("overlaps the link of another registered SCL")),
         None => Ok(()),
     })
 }
 
-/// Returns true if a link is equal to, below or above that of this SCL. In open mode, where every authority means this
-/// SCL, they cannot be distinguished.
+/// Returns true if a link is equal to, below or above this SCL's own. Always false in open mode, where every authority
+/// denotes this SCL and the two cannot be distinguished.
 fn means_this(scl: &Scl, link: &str) -> bool {
     let Some(Uri { scheme, authority, path, .. }) = Uri::parse(link) else { return false };
     !scl.authorities.is_empty()
@@ -142,7 +142,7 @@ fn of_application<E>(
             None => false,
         };
     Ok(if over_mid {
-        let why = "application: registers with its own SCL, not over mId";
+        let why = "application: must register with its own SCL, not over mId";
         Err(Refusal::new(StatusCode::Forbidden, why))
     } else {
         Ok(())
@@ -156,7 +156,7 @@ mod tests {
     use std::convert::Infallible;
 
     #[test]
-    fn who_is_proved_registers_itself_and_the_scl_anybody() {
+    fn only_the_scl_may_register_another_entitys_name() {
         let scl = fixture::scl();
         let create = |issuer: &str, collection: &str, name: Option<&str>| {
             let (of, attribute) = match collection {
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_is_an_scls_own_by_name_address_or_certificate() {
+    fn link_ownership_is_established_by_name_address_or_certificate() {
         let from: IpAddr = "10.0.0.7".parse().unwrap();
         let certified = ["gw.site-a.example.com".to_owned()];
         for (link, is_own) in [
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_belongs_to_whoever_registered_it_first() {
+    fn a_link_belongs_to_the_scl_that_registered_it_first() {
         let create = |id: &str, link: &str| {
             let attributes = [("sclId", fixture::text(id)), ("link", fixture::text(link))];
             let body = Body::Representation(fixture::representation(ResourceType::Scl, &attributes));
@@ -263,7 +263,7 @@ mod tests {
         for link in ["http://v.example.org/m2", "http://w.example.org/m2m", "http://nscl.example.net/other"] {
             assert_eq!(create("attk", link), Ok(()), "{link}");
         }
-        // `apply` refuses the duplicate name.
+        // `apply` rejects the duplicate name.
         assert_eq!(create("s", "http://v.example.org/m2m"), Ok(()));
         let deep = format!("http://w.example.org{}", "/x".repeat(17));
         assert_eq!(create("deep", &deep), Err(StatusCode::BadRequest));

@@ -1,4 +1,4 @@
-//! Rules of single types that the tables do not contain.
+//! Type-specific rules that the tables do not contain.
 
 use super::{Policy, quota};
 use crate::{
@@ -42,12 +42,12 @@ pub(super) fn check(scl: &Scl, policy: &Policy, representation: &Representation)
                 _ => Ok(()),
             }
         }
-        // Contacts in other forms than a URI are understood only by their readers.
+        // Contacts that are not URIs are opaque to the SCL.
         ResourceType::M2mPoc => match route::contact(representation) {
             Some(uri) => reachable(scl, "contactURI", uri),
             None => Ok(()),
         },
-        // Its contact only shows the first of its targets.
+        // The contact of a oneM2M subscription only mirrors its first target.
         ResourceType::Subscription if event::is_subscription(representation) => Ok(()),
         ResourceType::Subscription => subscription(scl, representation),
         ResourceType::Group => {
@@ -93,8 +93,8 @@ fn has_nameless(field: &'static FieldDef, value: &Value) -> bool {
     }
 }
 
-/// Checks the media type of a new instance's content. The creator must name it, except for text, where the default is
-/// plain text (docs/standard/resources.md 3.10).
+/// Checks the media type of a new instance's content. The creator must specify it, except for text content, which
+/// defaults to plain text (docs/standard/resources.md 3.10).
 pub(super) fn media_type(instance: &mut Representation) -> Result<(), Refusal> {
     let content = instance.attributes.iter_mut().find_map(|(_, value)| match value {
         Value::Content(content) => Some(content),
@@ -107,7 +107,7 @@ pub(super) fn media_type(instance: &mut Representation) -> Result<(), Refusal> {
     match content.form {
         ContentForm::Text => content.content_type = Some("text/plain".to_owned()),
         ContentForm::Binary => {
-            return Err(Refusal::attribute("contentType", "is missing beside content that is not text"));
+            return Err(Refusal::attribute("contentType", "is required for binary content"));
         }
     }
     Ok(())
@@ -153,7 +153,7 @@ pub(super) fn content(
     for (limit, whose) in [(policy.content_bytes_max, "this SCL"), (of_container.unwrap_or(0), "maxByteSize")]
     {
         if limit > 0 && size > limit {
-            let why = format_args!("{size} octets, {whose} allows {limit}");
+            let why = format_args!("has {size} bytes, but {whose} allows at most {limit}");
             return Err(Refusal::attribute("content", why));
         }
     }
@@ -180,29 +180,29 @@ fn subscription(scl: &Scl, representation: &Representation) -> Result<(), Refusa
     // If aggregateURI is empty, the aggregate is sent to the contact.
     let aggregate = representation.text("aggregateURI").filter(|uri| !uri.is_empty());
     if aggregate.is_some_and(|uri| !is_absolute(uri) && !is_local(scl, uri)) {
-        let why = "is neither empty nor an absolute URI nor a path of this SCL";
+        let why = "must be empty, an absolute URI or a path of this SCL";
         return Err(Refusal::attribute("aggregateURI", why));
     }
     let minimal = representation.get("minimalTimeBetweenNotifications");
     if minimal.is_some() && representation.get("delayTolerance").is_some() {
-        let why = "excludes minimalTimeBetweenNotifications";
+        let why = "cannot be combined with minimalTimeBetweenNotifications";
         return Err(Refusal::attribute("delayTolerance", why));
     }
     match minimal {
         Some(Value::Long(ms)) if *ms < 0 => {
-            Err(Refusal::attribute("minimalTimeBetweenNotifications", "is negative"))
+            Err(Refusal::attribute("minimalTimeBetweenNotifications", format_args!("{ms} is negative")))
         }
         _ => Ok(()),
     }
 }
 
-/// Checks that this SCL can notify a URI: it is one of its own resources, or a binding supports it.
+/// Checks that this SCL can notify a URI: the URI is a local resource, or a binding supports its scheme.
 fn reachable(scl: &Scl, attribute: &str, uri: &str) -> Result<(), Refusal> {
     if is_local(scl, uri) {
         return Ok(());
     }
     if !is_absolute(uri) {
-        return Err(Refusal::attribute(attribute, "is neither an absolute URI nor a path of this SCL"));
+        return Err(Refusal::attribute(attribute, "must be an absolute URI or a path of this SCL"));
     }
     supported_scheme(attribute, uri)
 }
@@ -216,18 +216,19 @@ fn supported_scheme(attribute: &str, uri: &str) -> Result<(), Refusal> {
     if CARRIED.iter().any(|supported| supported.eq_ignore_ascii_case(scheme)) {
         Ok(())
     } else {
-        Err(Refusal::attribute(attribute, format_args!("nothing is sent by {scheme}")))
+        let why = format!("unsupported URI scheme {scheme}; expected one of {}", CARRIED.join(", "));
+        Err(Refusal::attribute(attribute, why))
     }
 }
 
-/// Checks that a local URI in accessRightID is below an accessRights collection. It may not exist; that is checked when
-/// the right is used (docs/standard/procedures.md 4.1).
+/// Checks that a local URI in accessRightID is in an accessRights collection. The accessRight need not exist; that is
+/// checked when it is used (docs/standard/procedures.md 4.1).
 fn access_right(scl: &Scl, attribute: &str, uri: &str) -> Result<(), Refusal> {
     let path = scl.local_path(uri);
     let collection = path.as_ref().map(|path| path.segments().iter().rev().nth(1));
     match collection {
         Some(collection) if collection.map(String::as_str) != Some("accessRights") => {
-            Err(Refusal::attribute(attribute, format_args!("{uri} is no accessRight")))
+            Err(Refusal::attribute(attribute, format_args!("{uri} is not a valid accessRight URI")))
         }
         _ => Ok(()),
     }
@@ -236,12 +237,12 @@ fn access_right(scl: &Scl, attribute: &str, uri: &str) -> Result<(), Refusal> {
 /// The URI schemes to which this SCL can send.
 const CARRIED: [&str; 3] = ["http", "https", "coap"];
 
-/// Refuses a subscription whose notifies would be stored in the subscribed-to resource, as each one would cause the
-/// next.
+/// Rejects a subscription whose notifications would be stored in the subscribed-to resource, because each notification
+/// would trigger the next.
 pub(super) fn no_echo(scl: &Scl, subscriptions: &Path, subscription: &Representation) -> Result<(), Refusal> {
     let contact = subscription.text("contact").and_then(|contact| scl.local_path(contact));
     if contact.is_some() && contact == subscriptions.parent() {
-        let why = "is what is subscribed to: each notify would cause the next";
+        let why = "must not be the subscribed-to resource, because each notification would trigger the next";
         return Err(Refusal::attribute("contact", why));
     }
     Ok(())
@@ -255,7 +256,7 @@ pub(super) fn criteria(watched: Option<ResourceType>, subscription: &Representat
     }
     let of_instances = ["sizeFrom", "sizeUntil", "contentType", "metaDataOnly"];
     match of_instances.into_iter().find(|name| criteria.get(name).is_some()) {
-        Some(name) => Err(Refusal::attribute(name, "is a criterion of contentInstances")),
+        Some(name) => Err(Refusal::attribute(name, "applies only to contentInstances")),
         None => Ok(()),
     }
 }
@@ -278,7 +279,7 @@ fn apoc_paths(scl: &Scl, paths: &Struct) -> Result<(), Refusal> {
             return Err(Refusal::attribute("aPoCPaths", format_args!("{first} is reserved")));
         }
         if earlier_paths.contains(&path) {
-            return Err(Refusal::attribute("aPoCPaths", format_args!("{path} stands twice")));
+            return Err(Refusal::attribute("aPoCPaths", format_args!("{path} appears more than once")));
         }
         earlier_paths.push(path);
     }

@@ -52,7 +52,7 @@ fn create(collection: &str, body: Representation) -> Result<Representation, Refu
     match send(&policy(), request)? {
         Operation::Create { path, mut representation, .. } => {
             let id = representation.resource_type.id_attribute().expect("it has an id").field.name;
-            assert!(representation.get(id).is_none(), "the path says the name");
+            assert!(representation.get(id).is_none(), "the name is only in the path");
             representation.set(id, text(path.name().expect("a member has a name")));
             Ok(representation)
         }
@@ -99,7 +99,7 @@ fn minimal(resource_type: ResourceType, mode: fn(&AttributeDef) -> Mode) -> Repr
 }
 
 #[test]
-fn modes_of_every_type_hold_in_create_and_update() {
+fn modes_of_every_type_are_enforced_in_create_and_update() {
     let mut refused = 0;
     for def in crate::tables::TYPES {
         for mode in [(|a: &AttributeDef| a.create) as fn(&AttributeDef) -> Mode, |a| a.update] {
@@ -129,7 +129,7 @@ fn modes_of_every_type_hold_in_create_and_update() {
 }
 
 #[test]
-fn creatable_types_are_created_with_the_least() {
+fn mandatory_attributes_suffice_for_a_create() {
     for (collection, resource_type) in [
         ("scls", ResourceType::Scl),
         ("applications", ResourceType::Application),
@@ -156,7 +156,7 @@ fn creatable_types_are_created_with_the_least() {
 }
 
 #[test]
-fn what_a_collection_cannot_hold_is_refused() {
+fn a_collection_rejects_children_of_the_wrong_type() {
     for (collection, resource_type, expected) in [
         ("applications", ResourceType::Container, Some(StatusCode::BadRequest)),
         ("containers", ResourceType::LocationContainer, Some(StatusCode::Forbidden)),
@@ -181,7 +181,7 @@ fn what_a_collection_cannot_hold_is_refused() {
 }
 
 #[test]
-fn an_application_is_told_its_reference_point() {
+fn an_application_is_assigned_its_reference_point() {
     let body = Body::Representation(Representation::new(ResourceType::Application));
     let mut request = fixture::request(Method::Create, "applications", body);
     request.reference_point = crate::primitive::ReferencePoint::Dia;
@@ -190,7 +190,7 @@ fn an_application_is_told_its_reference_point() {
 }
 
 #[test]
-fn a_channel_gets_the_addresses_of_its_doors() {
+fn a_channel_is_assigned_its_contact_and_polling_uris() {
     let nowhere = Scl { authorities: Vec::new(), ..fixture::scl() };
     let public = || Some(Arc::from("https://public.example.net"));
     for (scl, reached_at, public_uri, expected) in [
@@ -221,7 +221,7 @@ fn a_channel_gets_the_addresses_of_its_doors() {
 }
 
 #[test]
-fn only_a_notify_is_for_a_contact() {
+fn a_contact_accepts_only_notifications() {
     let contact = "applications/a/notificationChannels/nc/contact";
     let reference = ("subscriptionReference", text("/m2m/applications/a/subscriptions/s"));
     let notify = Struct { name: "Notify", fields: vec![reference] };
@@ -324,7 +324,7 @@ fn expiration_is_negotiated() {
 }
 
 #[test]
-fn for_ever_is_what_policy_allows() {
+fn a_far_future_expiration_is_capped_by_the_policy() {
     let mut body = Representation::new(ResourceType::Container);
     for (text, most, expected) in [
         ("9999-12-31T23:59:59Z", 100_000, Timestamp(AT.0 + 100_000)),
@@ -342,7 +342,7 @@ fn for_ever_is_what_policy_allows() {
 }
 
 #[test]
-fn rules_of_single_types_name_the_attribute() {
+fn type_specific_rejections_name_the_attribute() {
     let scl = minimal(ResourceType::Scl, |a| a.create);
     let subscription = minimal(ResourceType::Subscription, |a| a.create);
     let with = |base: &Representation, attributes: &[(&'static str, Value)]| {
@@ -418,7 +418,7 @@ fn rules_of_single_types_name_the_attribute() {
     let local = with(&subscription, &[("contact", text("/m2m/applications/a"))]);
     assert!(create(subscriptions, local).is_ok());
     let echo = with(&subscription, &[("contact", text("/m2m/applications/a/containers/c"))]);
-    let refusal = create(subscriptions, echo).expect_err("a notify that causes the next");
+    let refusal = create(subscriptions, echo).expect_err("a notification loop");
     assert!(refusal.info.starts_with("contact: "), "{}", refusal.info);
     let of_instances = "applications/a/containers/c/contentInstances/subscriptions";
     let sized = with(&subscription, &filtered("sizeUntil", Value::Long(9)));
@@ -442,22 +442,22 @@ fn text_without_a_media_type_is_plain() {
 }
 
 #[test]
-fn who_registers_says_who_it_is_and_an_application_may_be_given_a_name() {
+fn an_scl_must_register_with_a_name_but_an_application_need_not() {
     let mut unnamed = minimal(ResourceType::Scl, |a| a.create);
     unnamed.remove("sclId");
     let register =
         |collection, body| fixture::request(Method::Create, collection, Body::Representation(body));
     let request = register("scls", unnamed);
-    assert_eq!(request.subtree(), Some(SubtreeRoot::SclBase), "no name is drawn for it");
-    let refusal = send(&policy(), request).expect_err("who is it");
+    assert_eq!(request.subtree(), Some(SubtreeRoot::SclBase), "no name is generated for an scl");
+    let refusal = send(&policy(), request).expect_err("sclId is missing");
     assert_eq!((refusal.status, refusal.info.as_str()), (StatusCode::BadRequest, "sclId: is missing"));
     let application = register("applications", Representation::new(ResourceType::Application));
-    assert_eq!(application.subtree(), None, "whoever routes it draws a name");
+    assert_eq!(application.subtree(), None, "the router generates a name");
     assert!(send(&policy(), application).is_ok());
 }
 
 #[test]
-fn raw_bodies_become_content_and_malformed_ones_are_refused_last() {
+fn raw_bodies_become_content_and_malformed_ones_are_rejected_last() {
     let instances = "applications/a/containers/c/contentInstances";
     let body = Body::Raw { content_type: "image/png".into(), bytes: Bytes::from_static(b"abc") };
     match send(&policy(), fixture::request(Method::Create, instances, body)) {
@@ -477,7 +477,7 @@ fn raw_bodies_become_content_and_malformed_ones_are_refused_last() {
 }
 
 #[test]
-fn a_notify_that_too_many_led_to_is_refused() {
+fn a_notification_above_the_hop_limit_is_rejected() {
     let instances = "applications/a/containers/c/contentInstances";
     let notify = |hops| {
         let fields = vec![("statusCode", text("STATUS_OK"))];
@@ -490,7 +490,7 @@ fn a_notify_that_too_many_led_to_is_refused() {
 }
 
 #[test]
-fn a_notify_becomes_the_content_of_one_instance() {
+fn a_notification_becomes_the_content_of_one_instance() {
     let instances = "applications/a/containers/c/contentInstances";
     let notify = |fields| Body::Message(Struct { name: "Notify", fields });
     let stored = |method, body| match send(&policy(), fixture::request(method, instances, body)) {
@@ -544,7 +544,7 @@ fn left(body: Body) -> Vec<(Option<String>, Option<i64>, Bytes)> {
 }
 
 #[test]
-fn a_notify_of_content_instances_leaves_each_of_them() {
+fn each_instance_in_a_notification_is_stored() {
     let memory = fixture::tree();
     let scl = fixture::scl();
     let container = fixture::path("applications/a/containers/c");
@@ -605,7 +605,7 @@ fn updates_are_full_or_of_one_attribute() {
 }
 
 #[test]
-fn entries_are_changed_by_their_element() {
+fn list_entries_are_edited_by_partial_addressing() {
     use Method::{Create, Delete, Update};
     use StatusCode::{BadRequest, Conflict, NotFound};
     let c = "applications/a/containers/c";
@@ -676,7 +676,7 @@ fn an_entry_without_an_id_gets_one_before_the_log() {
 }
 
 #[test]
-fn a_removed_attribute_is_reset_as_by_an_update_that_leaves_it_out() {
+fn deleting_an_attribute_resets_it_like_an_update_that_omits_it() {
     let c = "applications/a/containers/c";
     for (attribute, expected) in [("searchStrings", Some(Value::List(Vec::new()))), ("maxByteSize", None)] {
         let operation =
@@ -691,7 +691,7 @@ fn a_removed_attribute_is_reset_as_by_an_update_that_leaves_it_out() {
 }
 
 #[test]
-fn a_partial_update_keeps_the_rules_of_a_full_one() {
+fn a_partial_update_follows_the_rules_of_a_full_one() {
     let path = |path: &str| Value::Struct(Struct { name: "APoCPath", fields: vec![("path", text(path))] });
     let body = Body::Attribute { name: "aPoCPath".into(), value: path("containers/x") };
     let refused = send(&policy(), fixture::request(Method::Create, "applications/a/aPoCPaths", body));
@@ -721,7 +721,7 @@ fn an_admission_does_not_weaken_the_checks() {
     assert_eq!(refused.map(drop).map_err(|refusal| refusal.status), Err(StatusCode::BadRequest));
 }
 
-/// Returns the outcome of storing an instance with one more attribute: directly, and carried by a notify.
+/// Returns the outcome of storing an instance with one more attribute, both directly and through a notification.
 fn stored_both_ways(content_type: &str, further: Option<(&'static str, Value)>) -> [Result<(), String>; 2] {
     let content =
         Content { content_type: Some(content_type.to_owned()), bytes: "1".into(), form: ContentForm::Text };

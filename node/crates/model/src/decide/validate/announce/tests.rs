@@ -156,7 +156,7 @@ fn some(text: &str) -> Result<Option<String>, Refusal> {
 }
 
 #[test]
-fn only_registered_scls_stay_each_once_by_its_address() {
+fn only_registered_scls_are_kept_and_deduplicated_by_address() {
     let scene = Scene::default();
     assert_eq!(scene.create("TRUE [/m2m/scls/s]"), some("TRUE [/m2m/scls/s]"));
     assert_eq!(scene.create("[/m2m/scls/nobody,/m2m/scls/s]"), some("[/m2m/scls/s]"));
@@ -167,7 +167,7 @@ fn only_registered_scls_stay_each_once_by_its_address() {
 }
 
 #[test]
-fn a_list_that_is_none_is_refused() {
+fn an_invalid_scl_list_is_rejected() {
     let scene = Scene::default();
     for sent in ["[gw1]", "[/elsewhere/scls/s]", "TRUE"] {
         let refusal = scene.create(sent).expect_err(sent);
@@ -179,7 +179,7 @@ fn a_list_that_is_none_is_refused() {
 }
 
 #[test]
-fn activated_false_is_for_a_create_and_stays_as_it_was_sent() {
+fn activated_false_is_allowed_only_in_a_create_and_stored_unchanged() {
     let scene = Scene::default();
     assert_eq!(scene.create("FALSE [/m2m/scls/nobody]"), some("FALSE [/m2m/scls/nobody]"));
     assert_eq!(scene.update("FALSE [/m2m/scls/s]").expect_err("an UPDATE").status, StatusCode::Forbidden);
@@ -190,7 +190,7 @@ fn activated_false_is_for_a_create_and_stays_as_it_was_sent() {
 }
 
 #[test]
-fn one_attribute_is_settled_like_the_whole() {
+fn an_attribute_update_is_resolved_like_a_full_update() {
     let value = announce_to("[/m2m/scls/nobody,/m2m/scls/s]");
     let attribute = Body::Attribute { name: ANNOUNCE_TO.to_owned(), value };
     let request = fixture::request(Method::Update, "applications/a/containers/c/announceTo", attribute);
@@ -198,7 +198,7 @@ fn one_attribute_is_settled_like_the_whole() {
 }
 
 #[test]
-fn what_was_read_may_be_sent_back_though_nothing_is_announced() {
+fn a_deactivated_announce_to_can_be_written_back_unchanged() {
     let mut scene = Scene::default();
     let to = [(ANNOUNCE_TO, announce_to("FALSE [/m2m/scls/s]"))];
     put(&mut scene.memory, "applications/a/containers/c", ResourceType::Container, &to);
@@ -211,7 +211,7 @@ fn what_was_read_may_be_sent_back_though_nothing_is_announced() {
 }
 
 #[test]
-fn an_entry_is_edited_by_the_rules_of_the_whole() {
+fn editing_an_entry_follows_the_rules_for_the_whole_attribute() {
     use Method::{Create, Delete, Update};
     let of = |name: &'static str, value: Value| Some((name, value));
     let reference = |uri: &str| of("reference", text(uri));
@@ -267,7 +267,7 @@ fn an_entry_is_edited_by_the_rules_of_the_whole() {
 }
 
 #[test]
-fn where_nothing_is_said_the_application_of_the_issuer_says_it() {
+fn announce_to_defaults_to_that_of_the_issuing_application() {
     assert_eq!(Scene::default().create(""), Ok(None));
     assert_eq!(Scene::by_default("TRUE [/m2m/scls/s]").create(""), Ok(None), "not global");
     assert_eq!(Scene::by_default("[/m2m/scls/s,/m2m/scls/gone] global").create(""), some("[/m2m/scls/s]"));
@@ -275,11 +275,11 @@ fn where_nothing_is_said_the_application_of_the_issuer_says_it() {
     assert_eq!(Scene::by_default("FALSE [] global").create(""), some("FALSE []"));
     assert_eq!(Scene::by_default("[/m2m/scls/s] global").update(""), some("[/m2m/scls/s]"));
     let own = Scene::by_default("[/m2m/scls/s] global").create("[]");
-    assert_eq!(own, some("[]"), "what is said counts");
+    assert_eq!(own, some("[]"), "an explicit value takes precedence");
 }
 
 #[test]
-fn the_operator_may_announce_what_applications_make_and_nothing_else() {
+fn announce_all_applies_only_to_resources_created_by_applications() {
     let all = |scene: Scene| Scene { announce_all: true, ..scene };
     assert_eq!(all(Scene::default()).create(""), some("TRUE [/m2m/scls/s,/m2m/scls/t]"));
     assert_eq!(all(Scene::by_default("[] global")).create(""), some("[]"), "the application comes first");
@@ -295,7 +295,7 @@ fn the_operator_may_announce_what_applications_make_and_nothing_else() {
 }
 
 #[test]
-fn what_cannot_be_announced_is_left_alone() {
+fn requests_that_cannot_announce_are_unchanged() {
     let scene = Scene { announce_all: true, ..Scene::by_default("[/m2m/scls/s] global") };
     let instance = Body::Representation(representation(ResourceType::ContentInstance, &[]));
     let request = fixture::request(Method::Create, "applications/a/containers/c/contentInstances", instance);
