@@ -1,25 +1,27 @@
-//! Delivery of the outbox, through which everything leaves the tree.
+//! Outbox delivery. Every message that leaves the tree passes through the outbox.
 //!
-//! For every shard that this node leads, a courier keeps track of the queues that hold entries and works through each
-//! queue in order: a notify goes to an edge with a free slot, a message to another subtree goes through the client.
-//! Entries that were delivered, or refused for good, are acknowledged through the log; only that removes them. After
-//! any failure the next leader delivers the remaining entries again: at least once, and in order for each subscription.
+//! For every shard that this node leads, a dispatcher tracks the non-empty queues and delivers each queue in order. A
+//! notification goes to an edge with a free slot; a message to another subtree goes through the client. An entry is
+//! removed only when it is acknowledged through the log, after it was delivered or permanently rejected. After a
+//! failure, the next leader redelivers the remaining entries, so delivery is at least once and ordered per
+//! subscription.
 //!
-//! Meaning of a contact's response (docs/standard/sources.md D-17):
+//! How a contact's response is handled (docs/standard/sources.md D-17):
 //!
 //! | response | effect |
 //! | --- | --- |
 //! | 2xx | the entries are acknowledged |
-//! | 410 | the subscription ends without a further notify |
-//! | 401, 403, 404 | tried again at growing intervals; after [`Config::refused_give_up_after`] the subscription ends |
-//! | any other, or none | tried again at growing intervals; after [`Config::give_up_after`] the subscription ends |
+//! | 410 | the subscription ends without a further notification |
+//! | 401, 403, 404 | retried with backoff; after [`Config::refused_give_up_after`] the subscription ends |
+//! | any other, or none | retried with backoff; after [`Config::give_up_after`] the subscription ends |
 //!
-//! While no edge is connected, nothing is tried and nothing is given up: the failure is on our side, not the contact's.
+//! While no edge is connected, nothing is attempted or abandoned, because the contact is not at fault.
 //!
-//! Asynchronous requests are carried out here, too. Their queues need no edge; only the response to a contact does.
+//! The dispatchers also execute asynchronous requests. Execution needs no edge; only sending the response to a contact
+//! does.
 //!
-//! Invariants: at most one delivery per queue is in flight, and at most [`Config::deliveries_max`] per node; memory
-//! holds only the path and a counter of each queue, its entries stay in the outbox.
+//! Invariants: at most one delivery per queue is in flight, and at most [`Config::deliveries_max`] per node. Memory
+//! holds only the path and a counter for each queue; the entries stay in the outbox.
 //!
 //! Standard: ETSI TS 102 690 and TS 102 921, resource `subscription` and primitive notify.
 
@@ -64,32 +66,33 @@ use shard::ShardSource;
 use std::{sync::Arc, time::Duration};
 use tokio::sync::watch;
 
-/// Settings of the delivery.
+/// Delivery settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Config {
     /// Maximum number of deliveries in flight on this node. Default 1,024.
     pub deliveries_max: usize,
-    /// Time limit for a contact's response. Default 10 s.
+    /// Timeout for a contact's response. Default 10 s.
     pub timeout: Duration,
-    /// Pause after the first failure; doubled after each further one. Default 500 ms.
+    /// Backoff after the first failure. It doubles after each further failure. Default 500 ms.
     pub retry_min: Duration,
-    /// Longest pause between two tries. Default 30 s.
+    /// Maximum backoff between two attempts. Default 30 s.
     pub retry_max: Duration,
-    /// Age of an undelivered notification at which the contact loses its subscription. Default 24 h.
+    /// Age of an undelivered notification at which its subscription is ended. Default 24 h.
     pub give_up_after: Duration,
-    /// Time for which a contact may answer 401, 403 or 404 before it loses its subscription. Default 1 h.
+    /// How long a contact may respond with 401, 403 or 404 before its subscription is ended. Default 1 h.
     pub refused_give_up_after: Duration,
-    /// Interval at which every subscription is checked for whether its subscriber may still read the resource, in case its
-    /// right is that of another SCL. Zero: only before each notify, and when a right of this SCL changes. Default 6 h.
+    /// Interval for checking that every subscriber may still read its resource, which detects changes to accessRights
+    /// on other SCLs. If zero, permissions are checked only before each notification and when a local accessRight
+    /// changes. Default 6 h.
     pub rights_check: Duration,
-    /// Maximum number of asynchronous requests carried out at once on this node. Default 256.
+    /// Maximum number of asynchronous requests that this node executes concurrently. Default 256.
     pub carry_out_max: usize,
-    /// Time that an aggregation without delayTolerance collects notifies of a group's members. Default 10 s.
+    /// How long an aggregation without delayTolerance collects notifications from a group's members. Default 10 s.
     pub aggregation_window: Duration,
-    /// Interval at which the location server is asked where a device is; zero: never. Default 15 min.
+    /// Interval for querying the location server for a device's position. Zero disables the queries. Default 15 min.
     pub positions: Duration,
-    /// `http(s)://host[:port]` of this SCL for other SCLs; announcements link to it. Default: `http://` and the first
-    /// authority. Without both nothing is announced.
+    /// The `http(s)://host[:port]` at which other SCLs reach this SCL; announcements link to it. Default: `http://` and
+    /// the first authority. If neither is set, nothing is announced.
     pub public_uri: Option<String>,
     /// Announce resources on the operator's behalf, with this SCL as the requestingEntity. Default false.
     pub announce_all: bool,
@@ -114,7 +117,7 @@ impl Default for Config {
     }
 }
 
-/// The couriers of this node.
+/// The dispatchers of this node.
 pub struct Delivery {
     shards: Shards,
     desk: Desk,
@@ -123,8 +126,8 @@ pub struct Delivery {
 }
 
 impl Delivery {
-    /// Creates the delivery. Edges may connect at once, and outgoing requests of the desk use them, but outbox entries
-    /// are delivered only by [`Delivery::run`].
+    /// Creates the delivery service. Edges may connect immediately, and the router sends outgoing requests through
+    /// them, but outbox entries are delivered only by [`Delivery::run`].
     pub fn new(config: Config, shards: Shards, desk: Desk, client: Client) -> Delivery {
         let context = CourierContext::new(config.clone());
         desk.connect(Arc::new(EgressOutside { edges: context.edges.clone(), config }));
@@ -136,7 +139,7 @@ impl Delivery {
         self.context.edges.clone()
     }
 
-    /// Returns the counters of deliveries.
+    /// Returns the delivery counters.
     pub fn counters(&self) -> Arc<Counters> {
         self.context.counters.clone()
     }
@@ -146,22 +149,22 @@ impl Delivery {
         self.context.failures.clone()
     }
 
-    /// Does the same as [`Delivery::failures`].
+    /// Deprecated alias of [`Delivery::failures`].
     #[doc(hidden)]
     #[deprecated(since = "0.3.0", note = "renamed to `failures`")]
     pub fn troubles(&self) -> Arc<DeliveryFailures> {
         self.failures()
     }
 
-    /// Runs a courier for every shard that starts on this node. When `stopping` becomes true, deliveries in flight
-    /// finish and no further ones start.
+    /// Runs a dispatcher for every shard that starts on this node. When `stopping` becomes true, in-flight deliveries
+    /// finish and no new ones start.
     pub async fn run(&self, stopping: watch::Receiver<bool>) {
         let serve = |handle| self.serve(handle, stopping.clone());
-        let on_panic = |panic| tracing::error!(%panic, "a courier failed");
+        let on_panic = |panic| tracing::error!(%panic, "outbox dispatcher panicked");
         self.shards.run_each(stopping.clone(), serve, on_panic).await;
     }
 
-    /// Delivers for one shard until this node gives its replica up.
+    /// Delivers the outbox of one shard until this node releases its replica.
     fn serve(
         &self,
         handle: ShardHandle,

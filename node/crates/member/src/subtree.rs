@@ -1,8 +1,8 @@
 //! The subtrees on this node: replicas that apply the log, and actors through which all writes to a subtree pass.
 //!
-//! [`Shards`] holds this node's replicas. The leader of a shard has an actor for every subtree in use. The actor
-//! authorises and orders the writes of its subtree, and proposes each without waiting for the previous one; the answer
-//! callback travels with the log entry. Reads bypass the actors: they check the lease and use a short view of the local
+//! [`Shards`] holds this node's replicas. A shard leader has an actor for every subtree in use. The actor authorizes
+//! and orders the writes to its subtree, and proposes each without waiting for the previous one. The response callback
+//! travels with the log entry. Reads bypass the actors: they check the lease and use a short-lived view of the local
 //! state on the caller's thread.
 //!
 //! ```text
@@ -11,7 +11,7 @@
 //!     subtree           one per subtree in use, only on the leader; stops when idle
 //! ```
 //!
-//! Invariants: an actor holds no lasting state; every request is answered exactly once, even if its actor panics; no
+//! Invariants: an actor holds no durable state; every request gets exactly one response, even if its actor panics; no
 //! mailbox holds more than its permits; a replica that cannot read its state stops and never guesses.
 
 pub use crate::renamed::subtree::*;

@@ -3,15 +3,15 @@
 //! | response of the other SCL | CREATE | UPDATE | DELETE |
 //! | --- | --- | --- | --- |
 //! | 2xx | its address is recorded | the sent attributes are recorded | the record is removed |
-//! | 404 | the SCL leaves sclList | created again | the record is removed |
-//! | 409 | ours already: its address is recorded; else the SCL leaves sclList | as other 4xx | as other 4xx |
-//! | other 4xx, 501 | the SCL leaves sclList | treated as done | the SCL stays in sclList |
-//! | 408, 5xx, none | retried at growing intervals until [`Config::give_up_after`](super::Config), then as other 4xx |
+//! | 404 | the SCL is removed from sclList | created again | the record is removed |
+//! | 409 | if it is ours, its address is recorded; otherwise as other 4xx | as other 4xx | as other 4xx |
+//! | other 4xx, 501 | the SCL is removed from sclList | treated as done | the SCL stays in sclList |
+//! | 408, 5xx, none | retried with backoff until [`Config::give_up_after`](super::Config), then as other 4xx |
 //!
-//! A 4xx without errorInfo may come from a proxy while the SCL is away. It is retried, and believed once nothing else
-//! came for [`Config::refused_give_up_after`](super::Config).
+//! A 4xx without errorInfo may come from a proxy while the SCL is down. The request is retried, and the status counts
+//! as final once no other response has arrived for [`Config::refused_give_up_after`](super::Config).
 //!
-//! An SCL that is not registered any more is removed from sclList and from the record without a request.
+//! An SCL that is no longer registered is removed from sclList and from the record without a request.
 
 use super::{
     attempt::{QueueAction, TRIES_MIN},
@@ -29,7 +29,7 @@ use banyan_model::{
 use futures_util::{StreamExt, stream};
 use std::time::{Duration, Instant};
 
-/// Maximum number of SCLs addressed at once for one resource.
+/// Maximum number of SCLs contacted concurrently for one resource.
 const STEPS_MAX: usize = 8;
 
 /// Values shared by all steps of one pass.
@@ -39,9 +39,9 @@ struct Round<'a, S> {
     original: &'a Path,
     entry: &'a OutboxEntry,
     entity: Entity,
-    /// True once retries have lasted long enough; then any failure is handled like a 4xx.
+    /// True once the retry period has expired. Any failure is then handled like a 4xx.
     gives_up: bool,
-    /// True once doubtful refusals have lasted long enough to be believed.
+    /// True once rejections that may come from a proxy have lasted long enough to count as final.
     believes: bool,
 }
 
@@ -57,7 +57,7 @@ pub(super) async fn announce<S: Source>(
         tracing::warn!(
             shard = source.shard().0,
             %original,
-            "announcement waits: neither public_uri nor an authority of this SCL is set"
+            "cannot announce the resource: set public_uri or an authority for this SCL"
         );
         return Ok(QueueAction::Failed { retry_after: None });
     };
@@ -130,7 +130,7 @@ impl<S: Source> Round<'_, S> {
                 let original = self.original;
                 let scl = &step.scl;
                 let status = answer.status;
-                tracing::warn!(shard, %original, scl, ?status, why = answer.info, "announcement given up");
+                tracing::warn!(shard, %original, scl, ?status, why = answer.info, "announcement abandoned after repeated failures");
                 self.done(&step, step.given_up(), Fate::GivenUp).await
             }
             _ => {
@@ -138,7 +138,7 @@ impl<S: Source> Round<'_, S> {
                 let original = self.original;
                 let scl = &step.scl;
                 let status = answer.status;
-                tracing::debug!(shard, %original, scl, ?status, why = answer.info, "announcement to be tried again");
+                tracing::debug!(shard, %original, scl, ?status, why = answer.info, "announcement failed, will retry");
                 self.context.counters.count(Fate::Failed);
                 let after = answer.retry_after_ms.map(|ms| Duration::from_millis(ms.into()));
                 Ok(StepOutcome::Again { after, is_doubtful: announce::is_doubtful(&answer) })
@@ -160,7 +160,7 @@ impl<S: Source> Round<'_, S> {
             Action::Wait => {
                 let waiting = Refusal::new(
                     StatusCode::ServiceUnavailable,
-                    "the announcement of the application comes first",
+                    "the parent application is not announced yet",
                 );
                 return (Verdict::Again, waiting.into());
             }
@@ -215,7 +215,7 @@ impl<S: Source> Round<'_, S> {
         let original = self.original;
         let scl = &step.scl;
         let status = answer.status;
-        tracing::info!(shard, %original, scl, ?status, why = answer.info, "announcement refused");
+        tracing::info!(shard, %original, scl, ?status, why = answer.info, "announcement rejected by the remote SCL");
     }
 }
 

@@ -22,13 +22,13 @@ use banyan_proto::{
 use banyan_trace::{Kind, Step};
 use std::time::Duration;
 
-/// Maximum number of entries read at once; those that fit together become one notify.
+/// Maximum number of entries per read. Compatible entries are combined into one notification.
 const ENTRIES_MAX: usize = outbox::HELD_MAX;
-/// Extra time for the edge, beyond the contact's time limit.
+/// Extra time for the edge, on top of the contact's timeout.
 const EDGE_SLACK: Duration = Duration::from_secs(5);
-/// Interval of checks on an aggregation that is still collecting.
+/// Polling interval for an aggregation that is still collecting.
 const COLLECTING_LOOK: Duration = Duration::from_millis(500);
-/// Minimum number of tries by the current leader before an entry is given up.
+/// Minimum number of attempts by the current leader before an entry is abandoned.
 pub(super) const TRIES_MIN: u32 = 3;
 
 /// Next action for a queue.
@@ -36,15 +36,15 @@ pub(super) const TRIES_MIN: u32 = 3;
 pub(super) enum QueueAction {
     /// The queue is empty.
     Rest,
-    /// The head was removed; look again after a pause.
+    /// The head was removed; check the queue again after this delay.
     Again(Duration),
-    /// The entries may wait for this time.
+    /// The entries may be held back for this long.
     Held(Duration),
-    /// The head is still there; try again after this time.
+    /// The head was not delivered; retry after this delay.
     Tried(Duration),
-    /// The head is still there; try again later, not before `retry_after`.
+    /// The head was not delivered; retry with backoff, but not before `retry_after`.
     Failed { retry_after: Option<Duration> },
-    /// Like `Failed`, but something answered, with a refusal that may pass.
+    /// Like `Failed`, but the response was a rejection, which may be temporary.
     Refused { retry_after: Option<Duration> },
     /// This node may not serve the shard now.
     Lost,
@@ -53,18 +53,18 @@ pub(super) enum QueueAction {
 /// Outcome of an attempt, as reported by the contact.
 pub(super) enum Verdict {
     Taken,
-    /// The contact is gone for good.
+    /// The contact is permanently gone.
     Gone(String),
-    /// The contact cannot be addressed, now or later.
+    /// The contact can never be addressed.
     Hopeless(&'static str),
-    /// Another try may succeed.
+    /// A retry may succeed.
     Failed(Failure),
 }
 
 pub(super) struct Failure {
     pub(super) why: String,
     pub(super) retry_after: Option<Duration>,
-    /// True if the contact refuses, or something in front of it does so while it is away.
+    /// True if the request was rejected, either by the contact or by a proxy while the contact is down.
     pub(super) is_refusal: bool,
 }
 
@@ -79,7 +79,7 @@ impl Failure {
     }
 }
 
-/// Delivers the head of `queue`, if there is one. `tries`: the failed ones before this one.
+/// Delivers the head of `queue`, if there is one. `tries` describes the previous failed attempts.
 pub(super) async fn attempt<S: Source>(
     source: &S,
     context: &CourierContext,
@@ -91,7 +91,7 @@ pub(super) async fn attempt<S: Source>(
         Err(SourceError::NotServing) => QueueAction::Lost,
         Err(error @ SourceError::Failed(_)) => {
             let shard = source.shard().0;
-            tracing::debug!(shard, %queue, error = &error as &dyn std::error::Error, "delivery held up");
+            tracing::debug!(shard, %queue, error = &error as &dyn std::error::Error, "delivery attempt failed, will retry");
             QueueAction::Failed { retry_after: None }
         }
     }
@@ -113,7 +113,7 @@ async fn deliver<S: Source>(
             roots::pass_on(source, context, queue, &entries).await
         }
         Some(Message::Event(_)) => {
-            Err(SourceError::Failed("an event is in another queue than its own".to_owned()))
+            Err(SourceError::Failed("found a oneM2M event outside an event queue".to_owned()))
         }
         Some(Message::Announce) => match entries.first() {
             Some(entry) => announcement::announce(source, context, queue, entry, tries).await,
@@ -154,7 +154,7 @@ async fn notify<S: Source>(
         return Ok(QueueAction::Again(Duration::ZERO));
     }
     let Some(notify) = next_notify(source.scl(), entries) else {
-        return Err(SourceError::Failed("no notify can be made of the outbox".to_owned()));
+        return Err(SourceError::Failed("cannot build a notification from the outbox".to_owned()));
     };
     let is_last = matches!(&head.message, Message::Notify { notification, .. } if notification.is_last());
     let up_to = notify.up_to;
@@ -184,28 +184,28 @@ async fn notify<S: Source>(
             return Ok(QueueAction::Again(if is_last { Duration::ZERO } else { patience.least }));
         }
         Verdict::Gone(status) => {
-            tracing::info!(shard, subscription = %queue, status, "contact is gone: the subscription ends");
+            tracing::info!(shard, subscription = %queue, status, "contact is gone, ending the subscription");
             (Fate::Refused, None)
         }
         Verdict::Hopeless(why) => {
-            tracing::warn!(shard, subscription = %queue, why, "notification given up: the subscription ends");
+            tracing::warn!(shard, subscription = %queue, why, "notification abandoned, ending the subscription");
             (Fate::GivenUp, None)
         }
-        // The final notify is the only one that tells the reason for the end: it is tried for as long as any.
+        // Only the final notification reports why the subscription ended, so it gets the full retry period.
         Verdict::Failed(Failure { why, is_refusal: true, .. })
             if !is_last && tries.are_refused_for(context.config.refused_give_up_after) =>
         {
-            tracing::warn!(shard, subscription = %queue, why, "contact refuses: the subscription ends");
+            tracing::warn!(shard, subscription = %queue, why, "contact keeps rejecting notifications, ending the subscription");
             (Fate::Refused, Some(StatusCode::Forbidden))
         }
         Verdict::Failed(Failure { why, .. }) if is_overdue() => {
-            tracing::warn!(shard, subscription = %queue, why, "notification given up: the subscription ends");
+            tracing::warn!(shard, subscription = %queue, why, "notification abandoned, ending the subscription");
             (Fate::GivenUp, Some(StatusCode::GatewayTimeout))
         }
         Verdict::Failed(failure) => {
             let why = &failure.why;
             let failures = tries.failed.saturating_add(1);
-            tracing::debug!(shard, subscription = %queue, why, failures, "notification not delivered yet");
+            tracing::debug!(shard, subscription = %queue, why, failures, "notification not delivered, will retry");
             context.failures.record(queue, subscriber.as_ref(), failures, why);
             context.counters.count(Fate::Failed);
             return Ok(failure.next());
@@ -213,7 +213,7 @@ async fn notify<S: Source>(
     };
     context.counters.count(fate);
     if is_last {
-        // The subscription is gone; only its final notify remains to be removed.
+        // The subscription is already gone; only its final notification remains to be removed.
         source.operate(Operation::Acknowledge { queue: queue.clone(), up_to }).await?;
     } else {
         ending::end(source, queue, up_to, why_ended).await?;
@@ -221,8 +221,8 @@ async fn notify<S: Source>(
     Ok(QueueAction::Again(Duration::ZERO))
 }
 
-/// Returns the pause before the next look at the queue of an aggregation; `None` for other queues, and once its time has come.
-/// Entries that fill a notifyCollection do not wait.
+/// Returns the delay before the next check of an aggregation's queue. Returns `None` for other queues, and once the
+/// aggregation is due. Entries that fill a notifyCollection are due immediately.
 fn still_collecting<S: Source>(
     source: &S,
     context: &CourierContext,
@@ -238,7 +238,7 @@ fn still_collecting<S: Source>(
     }
     let covered = next_notify(source.scl(), entries).map_or(0, |notify| notify.up_to);
     let time_left = source.collects(queue, first, context.config.aggregation_window)?;
-    // New entries do not wake a waiting aggregation, so it is checked at intervals.
+    // New entries do not wake a waiting aggregation, so it is polled.
     let is_full = covered < last.sequence;
     Ok((!is_full && !time_left.is_zero()).then(|| time_left.min(COLLECTING_LOOK)))
 }
@@ -291,7 +291,7 @@ async fn ask_contact<S: Source>(
     verdict
 }
 
-/// Has an edge do a job within the time limit of the settings.
+/// Runs a job on an edge with the configured timeout.
 pub(super) async fn hand_to_edge(context: &CourierContext, job: DeliveryJob) -> Verdict {
     let timeout = context.config.timeout;
     let job = DeliveryJob { timeout_ms: u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX), ..job };
@@ -301,12 +301,12 @@ pub(super) async fn hand_to_edge(context: &CourierContext, job: DeliveryJob) -> 
     }
 }
 
-/// The verdict without an answer.
+/// Returns the verdict for a job that no edge responded to.
 fn unanswered() -> Verdict {
-    Verdict::Failed(Failure { why: "no edge answered".to_owned(), retry_after: None, is_refusal: false })
+    Verdict::Failed(Failure { why: "no edge responded".to_owned(), retry_after: None, is_refusal: false })
 }
 
-/// Interprets a contact's answer (docs/standard/sources.md D-17).
+/// Interprets a contact's response (docs/standard/sources.md D-17).
 pub(super) fn judge(result: DeliveryResult) -> Verdict {
     let outcome = convert::outcome(&result);
     let why = match result.http_status {

@@ -21,19 +21,19 @@ pub struct Counters {
 /// Outcome of a delivery.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Fate {
-    /// The contact accepted it.
+    /// The contact accepted the delivery.
     Confirmed,
-    /// The contact refused it for good, or may not receive it any more.
+    /// The contact permanently rejected the delivery, or is no longer permitted to receive it.
     Refused,
-    /// It failed and will be tried again.
+    /// The delivery failed and will be retried.
     Failed,
-    /// It was too old to be tried again.
+    /// The entry was too old to be retried.
     GivenUp,
     /// A message reached the other subtree.
     PassedOn,
-    /// An asynchronous request has its response.
+    /// An asynchronous request was executed and has a response.
     CarriedOut,
-    /// A stored request was not answered in time.
+    /// A stored request got no response before its deadline.
     Expired,
 }
 
@@ -51,7 +51,7 @@ impl Counters {
         counter.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Returns the number of outbox queues with entries to deliver, over the shards that this node leads.
+    /// Returns the number of non-empty outbox queues in the shards that this node leads.
     pub fn queues(&self) -> u64 {
         self.queues.load(Ordering::Relaxed)
     }
@@ -71,7 +71,7 @@ impl Counters {
     }
 }
 
-/// One courier's share of the queue count; removed from the total on drop.
+/// One dispatcher's share of the queue count, which is subtracted from the total on drop.
 pub(super) struct Queues {
     counters: Arc<Counters>,
     count: u64,

@@ -1,4 +1,4 @@
-//! The courier of one shard: schedules its queues.
+//! The dispatcher of one shard, which schedules the shard's outbox queues.
 
 use super::{
     Config, Counters, DeliveryFailures, Edges,
@@ -24,14 +24,14 @@ use tokio::{
 
 /// Maximum number of messages to other subtrees in flight. They need no edge, so they do not wait for one.
 const MESSAGES_MAX: usize = 64;
-/// Pause before looking again for a confirmed lease.
+/// Delay before checking again whether the leader lease is confirmed.
 const NOT_YET: Duration = Duration::from_millis(200);
-/// Longest wait before a queue is looked at again.
+/// Maximum delay before a queue is checked again.
 const WAIT_MAX: Duration = Duration::from_secs(3600);
 /// Longest `Retry-After` that is accepted from a contact.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
 
-/// State shared by all couriers of a node.
+/// State shared by all dispatchers of a node.
 pub(super) struct CourierContext {
     pub(super) config: Config,
     pub(super) edges: Edges,
@@ -56,7 +56,7 @@ impl CourierContext {
         }
     }
 
-    /// Returns the pause after this number of consecutive failures, with a random factor between 0.75 and 1.25.
+    /// Returns the backoff after `failures` consecutive failures, with a jitter factor between 0.75 and 1.25.
     pub(super) fn pause(&self, failures: u32) -> Duration {
         let pause = backoff::doubled(self.config.retry_min, self.config.retry_max, failures);
         pause.mul_f64(rand::random_range(0.75..1.25))
@@ -67,14 +67,14 @@ pub(super) struct Courier<S> {
     source: Arc<S>,
     context: Arc<CourierContext>,
     queues: BTreeMap<Path, Queue>,
-    /// Queues by due time: notifies, messages, and requests to be carried out. Each kind has its own limit, so that no
-    /// kind delays the others.
+    /// Queues by due time, separately for notifications, messages and asynchronous requests. Each kind has its own
+    /// concurrency limit, so that no kind delays the others.
     notifies: BTreeSet<(Instant, Path)>,
     messages: BTreeSet<(Instant, Path)>,
     requests: BTreeSet<(Instant, Path)>,
     running: JoinSet<QueueAction>,
     paths: HashMap<Id, Path>,
-    /// Time of the next look for queues that could not be listed before.
+    /// When to retry listing the queues, if they could not be listed before.
     look: Option<Instant>,
 }
 
@@ -82,27 +82,27 @@ pub(super) struct Courier<S> {
 #[derive(Default)]
 struct Queue {
     tries: Tries,
-    /// Failures since a try was brought forward: the pause grows with them.
+    /// Failures since the last early retry. The backoff grows with this count.
     pauses: u32,
-    /// Number of tries that were brought forward and failed.
+    /// Number of early retries that failed.
     hastened: u32,
-    /// When the last try failed, unless the contact said when to come again.
+    /// When the last attempt failed. `None` if the contact specified a retry delay.
     failed: Option<Instant>,
     running: bool,
-    /// Entries that were added during a delivery, or during the pause between two notifies.
+    /// Entries that were added during a delivery, or during the interval between two notifications.
     more: Option<Due>,
-    /// Time of the next try, and the reason for waiting.
+    /// Time of the next attempt, and the reason for waiting.
     waits: Option<(Instant, Waits)>,
 }
 
 /// Reason why a queue waits.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Waits {
-    /// It waits for its turn, or for the pause after a failure.
+    /// The queue waits for its turn, or backs off after a failure.
     Turn,
-    /// It waits for the subscription's minimum time between two notifies.
+    /// The queue waits for the subscription's minimum time between two notifications.
     Pause,
-    /// Its entries may be delayed.
+    /// The queue's entries may be delayed.
     Held,
 }
 
@@ -121,8 +121,8 @@ impl<S: Source> Courier<S> {
         }
     }
 
-    /// Delivers until it is dropped, or `deliveries` closes. When the node stops, deliveries in flight finish and no
-    /// further ones start.
+    /// Delivers entries until the future is dropped or `deliveries` closes. When the node stops, in-flight deliveries
+    /// finish and no new ones start.
     pub(super) async fn run<T>(
         mut self,
         mut deliveries: watch::Receiver<T>,
@@ -187,7 +187,7 @@ impl<S: Source> Courier<S> {
         let now = Instant::now();
         let before = self.source.leading();
         let queues = self.source.take_queues();
-        // A leadership that has just begun may not list its queues yet: look again soon.
+        // A newly elected leader may be unable to list its queues yet, so check again soon.
         self.look = match (before, self.source.leading()) {
             (_, LeaderState::No) | (LeaderState::Ready, LeaderState::Ready) => None,
             _ => Some(now + NOT_YET),
@@ -212,8 +212,9 @@ impl<S: Source> Courier<S> {
         }
     }
 
-    /// Tries queues whose subscriber is back, the first pause after a failure kept. Each time that this is in vain, one
-    /// more failure must come before it counts again: a contact may be gone for good while its subscriber lives.
+    /// Retries early the queues whose subscriber is reachable again, but no sooner than `retry_min` after the last
+    /// failure. Each failed early retry raises by one the number of failures required before the next, because a
+    /// contact may be permanently gone while its subscriber is active.
     fn try_again(&mut self, queues: &[Path]) {
         let now = Instant::now();
         for path in queues {
@@ -230,12 +231,11 @@ impl<S: Source> Courier<S> {
         }
     }
 
-    /// Returns the earlier time at which a waiting queue must be tried because of added entries; `None` to keep its
-    /// time.
+    /// Returns the earlier time at which added entries make a waiting queue due, or `None` to keep its schedule.
     fn sooner(&self, now: Instant, at: Instant, waits: Waits, due: Due) -> Option<Instant> {
         let by = due.by.map(|by| now + self.source.until(by).min(WAIT_MAX));
         let sooner = match waits {
-            // New entries do not shorten the pause after a failure.
+            // New entries do not shorten the backoff after a failure.
             Waits::Turn => None,
             Waits::Pause => by,
             Waits::Held if due.soon => Some(now),
@@ -244,7 +244,7 @@ impl<S: Source> Courier<S> {
         sooner.filter(|sooner| *sooner < at)
     }
 
-    /// Sets the time of a queue; replaces the time of a queue that waits already.
+    /// Schedules a queue, replacing its previous due time if it has one.
     fn schedule(&mut self, at: Instant, path: Path, waits: Waits) {
         let Some(queue) = self.queues.get_mut(&path) else { return };
         let before = queue.waits.replace((at, waits));
@@ -258,8 +258,8 @@ impl<S: Source> Courier<S> {
         queues.insert(waiting);
     }
 
-    /// Wakes the announcements below an application: they are created below the application's own announcement and wait
-    /// for it.
+    /// Wakes the announcement queues below an application. Their announced resources are created below the
+    /// application's, so they wait for it.
     fn wake_children(&mut self, application: &Path, now: Instant) {
         let soon = Due { soon: true, by: None };
         let below = self.queues.range_mut(application.clone()..).skip(1);
@@ -278,8 +278,8 @@ impl<S: Source> Courier<S> {
         }
     }
 
-    /// Returns the schedule for this kind of queue. A queue of messages has the path of a root collection or belongs to a
-    /// dependent.
+    /// Returns the schedule for this kind of queue. A message queue has the path of a root collection or belongs to a
+    /// dependent shard.
     fn queues_like(&mut self, path: &Path) -> &mut BTreeSet<(Instant, Path)> {
         match path.segments().len() {
             1 => &mut self.messages,
@@ -309,7 +309,7 @@ impl<S: Source> Courier<S> {
         let (id, next) = match result {
             Ok(finished) => finished,
             Err(panic) => {
-                tracing::error!(shard = self.source.shard().0, %panic, "a delivery failed in itself");
+                tracing::error!(shard = self.source.shard().0, %panic, "delivery task panicked");
                 (panic.id(), QueueAction::Failed { retry_after: None })
             }
         };
@@ -366,8 +366,8 @@ impl<S: Source> Courier<S> {
     }
 }
 
-/// Returns true for a queue of announcements, which has the path of the original. A queue of notifies has the path of a
-/// subscription, and that of a request the path of its place.
+/// Returns true for an announcement queue, which has the path of the original resource. A notification queue has the
+/// path of its subscription, and the queue of an asynchronous request has the path at which the request is stored.
 fn announces(queue: &Path) -> bool {
     let [.., collection, _] = queue.segments() else { return false };
     collection != "subscriptions"

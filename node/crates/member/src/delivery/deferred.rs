@@ -1,14 +1,15 @@
-//! Asynchronous requests: carried out after they were accepted; the response is stored and sent to the contact
+//! Executes asynchronous requests after they were accepted, then stores the response and sends it to the contact
 //! (docs/standard/procedures.md 17).
 //!
 //! | outcome | effect |
 //! | --- | --- |
-//! | a response, including a refusal | it replaces the request, in the log |
-//! | unknown | tried again with the same id at growing intervals, while the reply table remembers the id |
-//! | still unknown after that | REQUEST_TIMEOUT replaces the request, which may or may not have been carried out |
+//! | a response, including an error | the response replaces the request, in the log |
+//! | unknown | retried with the same id and backoff, while the reply table remembers the id |
+//! | still unknown after that | REQUEST_TIMEOUT replaces the request, which may or may not have been executed |
 //!
-//! The response is sent to its contact like a notify: see [`super`]. If the contact is gone, refuses it for too long, or
-//! never accepts it, it is not sent any more, but is still kept for clients that repeat the request.
+//! The response is delivered to its contact like a notification; see [`super`]. If the contact is gone, rejects the
+//! response for too long, or never accepts it, delivery stops. The response remains stored for clients that repeat the
+//! request.
 
 use super::{
     attempt::{Failure, QueueAction, TRIES_MIN, Verdict, hand_to_edge},
@@ -35,10 +36,10 @@ use banyan_proto::{
 use bytes::Bytes;
 use std::time::{Duration, Instant};
 
-/// A response must fit into one message to an edge, which takes 4 MiB.
+/// A response must fit into one message to an edge, which accepts up to 4 MiB.
 const ANSWER_OCTETS_MAX: u64 = 3 << 20;
 
-/// Carries out the request stored at `place`.
+/// Executes the request stored at `place`.
 pub(super) async fn carry_out<S: Source>(
     source: &S,
     context: &CourierContext,
@@ -50,7 +51,7 @@ pub(super) async fn carry_out<S: Source>(
     let shard = source.shard();
     let sequence = entry.sequence;
     let Some((deferred, octets_left)) = source.deferred(place)? else {
-        tracing::warn!(shard = shard.0, %place, "a request without its record is dropped");
+        tracing::warn!(shard = shard.0, %place, "dropping an asynchronous request that has no record");
         source.operate(Operation::Acknowledge { queue: place.clone(), up_to: sequence }).await?;
         return Ok(QueueAction::Again(Duration::ZERO));
     };
@@ -62,7 +63,7 @@ pub(super) async fn carry_out<S: Source>(
     let answer = match outcome(source, context, &deferred, entry, request).await {
         Ok(answer) => answer,
         Err(why) => {
-            tracing::debug!(shard = shard.0, %place, ?why, "a request could not be carried out yet");
+            tracing::debug!(shard = shard.0, %place, ?why, "asynchronous request has an unknown outcome, will retry");
             context.counters.count(Fate::Failed);
             return Ok(QueueAction::Failed { retry_after: None });
         }
@@ -85,7 +86,7 @@ pub(super) async fn keep<S: Source>(
     Ok(QueueAction::Again(Duration::ZERO))
 }
 
-/// Returns the response; `Err` if the outcome is unknown and there is time for another try.
+/// Returns the response, or `Err` if the outcome is unknown and there is time to retry.
 async fn outcome<S: Source>(
     source: &S,
     context: &CourierContext,
@@ -96,7 +97,7 @@ async fn outcome<S: Source>(
     let tolerated = convert::request_from_bytes(request.clone()).ok().and_then(|request| tolerated(&request));
     let until = tolerated.map_or(0, |delay| delay.deadline(entry.at).0 - entry.at.0).max(WINDOW_MS);
     if source.since(entry.at) >= Duration::from_millis(until.unsigned_abs()) {
-        let info = "the request was not answered in time; it may or may not have been carried out";
+        let info = "the request timed out; it may or may not have been executed";
         return Ok(Refusal::new(StatusCode::RequestTimeout, info).into());
     }
     match convert::request_from_bytes(request.clone()) {
@@ -110,8 +111,8 @@ async fn outcome<S: Source>(
     }
 }
 
-/// Encodes the response for storage. An oversized response keeps only the outcome; an oversized RETRIEVE response
-/// becomes a refusal.
+/// Encodes the response for storage. An oversized response loses its body; an oversized RETRIEVE response becomes an
+/// error.
 fn fitting(mut answer: ResponsePrimitive, octets_max: u64) -> Bytes {
     let whole = convert::response_to_bytes(&answer);
     if whole.len() as u64 <= octets_max || answer.body == Body::None {
@@ -119,7 +120,7 @@ fn fitting(mut answer: ResponsePrimitive, octets_max: u64) -> Bytes {
     }
     answer.body = Body::None;
     if answer.status == StatusCode::Ok && answer.resource_uri.is_none() {
-        let info = format!("the answer has {} octets, {octets_max} may be kept", whole.len());
+        let info = format!("the response is too large to store: {} bytes, limit {octets_max}", whole.len());
         answer = Refusal::new(StatusCode::ServiceUnavailable, info).into();
     }
     convert::response_to_bytes(&answer)
@@ -140,36 +141,36 @@ pub(super) async fn send<S: Source>(
     };
     let verdict = match (place, deferred) {
         (Some(place), Some(deferred)) => ask_contact(source, context, &place, deferred).await,
-        _ => Verdict::Hopeless("there is no answer"),
+        _ => Verdict::Hopeless("no response is stored"),
     };
     let shard = source.shard().0;
     let fate = match verdict {
         Verdict::Taken => Fate::Confirmed,
         Verdict::Gone(status) => {
-            tracing::info!(shard, %queue, status, "contact is gone: an answer is not sent again");
+            tracing::info!(shard, %queue, status, "contact is gone, not resending the asynchronous response");
             Fate::Refused
         }
         Verdict::Failed(Failure { why, is_refusal: true, .. })
             if tries.are_refused_for(context.config.refused_give_up_after) =>
         {
-            tracing::warn!(shard, %queue, why, "contact refuses an answer: it is not sent again");
+            tracing::warn!(shard, %queue, why, "contact keeps rejecting the asynchronous response, giving up");
             Fate::Refused
         }
         Verdict::Hopeless(why) => {
-            tracing::warn!(shard, %queue, why, "an answer is not sent");
+            tracing::warn!(shard, %queue, why, "cannot send the asynchronous response");
             Fate::GivenUp
         }
         Verdict::Failed(Failure { why, .. })
             if source.since(entry.at) >= context.config.give_up_after
                 && tries.failed.saturating_add(1) >= TRIES_MIN =>
         {
-            tracing::warn!(shard, %queue, why, "an answer is given up");
+            tracing::warn!(shard, %queue, why, "asynchronous response abandoned after repeated failures");
             Fate::GivenUp
         }
         Verdict::Failed(failure) => {
             let why = &failure.why;
             let failures = tries.failed;
-            tracing::debug!(shard, %queue, why, failures, "an answer is not taken yet");
+            tracing::debug!(shard, %queue, why, failures, "asynchronous response not delivered, will retry");
             context.counters.count(Fate::Failed);
             return Ok(failure.next());
         }
@@ -187,7 +188,7 @@ async fn ask_contact<S: Source>(
 ) -> Verdict {
     let DeferredRequest { entity, contact: Some(contact), media, answer: Some(answer), note, .. } = deferred
     else {
-        return Verdict::Hopeless("there is no contact or no answer");
+        return Verdict::Hopeless("no contact or no response is stored");
     };
     if !note.is_empty() {
         let what = Some(delivery_job::What::Result(v1::OneM2mResult { note, answer }));
@@ -211,8 +212,8 @@ async fn ask_contact<S: Source>(
     hand_to_edge(context, job).await
 }
 
-/// Sends it in the name of the request's requestingEntity: the SCL itself may write everywhere, and would lend that
-/// right to any client.
+/// Sends the response to a local contact as the request's requestingEntity. The SCL itself may write anywhere, so
+/// sending as the SCL would lend that permission to any client.
 async fn ask_inside<S: Source>(
     source: &S,
     context: &CourierContext,
@@ -223,7 +224,7 @@ async fn ask_inside<S: Source>(
 ) -> Verdict {
     let answer = match convert::response_from_bytes(answer) {
         Ok(answer) => answer,
-        Err(_) => return Verdict::Hopeless("the answer cannot be read"),
+        Err(_) => return Verdict::Hopeless("cannot decode the stored response"),
     };
     let format = match media {
         NotifyMedia::Xml => Format::Xml,

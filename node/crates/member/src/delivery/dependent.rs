@@ -1,4 +1,4 @@
-//! Tells another shard that a right of its subscriptions has changed (`dependent` in the model).
+//! Informs a dependent shard that an accessRight governing its subscriptions has changed (`dependent` in the model).
 
 use super::{
     attempt::QueueAction,
@@ -7,13 +7,13 @@ use super::{
 use banyan_model::{Operation, Path, dependent::Dependent, outbox::OutboxEntry};
 use std::time::Duration;
 
-/// Has the dependent check its subscriptions, and removes the entry once it has.
+/// Makes the dependent shard check its subscriptions, then removes the entry.
 pub(super) async fn tell<S: Source>(
     source: &S,
     queue: &Path,
     entry: &OutboxEntry,
 ) -> Result<QueueAction, SourceError> {
-    // Until then the dependent may have a lease of the right as it was.
+    // Until its lease expires, the dependent shard may still use the old accessRight.
     let lease_left = source.rights_lease().saturating_sub(source.since(entry.at));
     if !lease_left.is_zero() {
         return Ok(QueueAction::Held(lease_left));

@@ -1,8 +1,8 @@
 //! The connected edges, and the distribution of jobs among them.
 //!
-//! Each edge reports how many jobs it takes at once. The next job goes to the edge with the largest share of free
-//! slots, so a slow edge gets less and a new edge is used at once. When an edge's stream ends, its unanswered jobs go
-//! to another edge.
+//! Each edge reports how many jobs it can run concurrently. The next job goes to the edge with the largest share of
+//! free slots, so a slow edge gets fewer jobs and a new edge is used immediately. When an edge's stream closes, its
+//! pending jobs go to another edge.
 
 mod holder;
 
@@ -47,7 +47,7 @@ struct State {
     next_edge: u64,
     next_job: u64,
     edges: BTreeMap<u64, Edge>,
-    /// The edges that had the way to a contact last.
+    /// The edge that last reached each contact.
     holders: holder::Holders,
 }
 
@@ -56,9 +56,9 @@ struct Edge {
     report: Option<EdgeReport>,
     abilities: BTreeSet<EdgeAbility>,
     slots: u32,
-    /// Number of the last job that it received, so that equally free edges take turns.
+    /// Number of the last job sent to this edge, so that equally loaded edges take turns.
     last: u64,
-    /// Its capacity is `slots`, so that an edge with a free slot always accepts a job.
+    /// The channel's capacity is `slots`, so that an edge with a free slot always accepts a job.
     jobs: mpsc::Sender<DeliveryJob>,
     unanswered: HashMap<u64, oneshot::Sender<DeliveryResult>>,
 }
@@ -75,7 +75,7 @@ impl Edge {
         }
     }
 
-    /// Sends it a job with the next number.
+    /// Assigns the next number to a job and sends the job to this edge.
     fn take(&mut self, job: &DeliveryJob, last: &mut u64) -> Option<oneshot::Receiver<DeliveryResult>> {
         let number = *last + 1;
         self.jobs.try_send(DeliveryJob { job: number, ..job.clone() }).ok()?;
@@ -88,7 +88,7 @@ impl Edge {
 }
 
 impl Edges {
-    /// Registers an edge without special abilities. Dropping either half removes the edge.
+    /// Registers an edge without special capabilities. Dropping either half removes the edge.
     pub fn attach(&self, name: &str, slots: u32) -> (Jobs, Results) {
         self.connect(&EgressReady { edge: name.to_owned(), slots, ..EgressReady::default() })
     }
@@ -115,7 +115,7 @@ impl Edges {
             id
         };
         self.inner.slot_free.notify_waiters();
-        tracing::info!(edge = ready.edge, slots, "edge takes deliveries");
+        tracing::info!(edge = ready.edge, slots, "edge connected for deliveries");
         let end = |_| End { edges: self.clone(), id };
         (Jobs { receiver, _end: end(()) }, Results { end: end(()) })
     }
@@ -125,12 +125,12 @@ impl Edges {
         Arc::clone(&self.inner.failures)
     }
 
-    /// Returns true if an edge has the ability.
+    /// Returns true if any edge has the capability.
     pub(crate) fn have(&self, ability: EdgeAbility) -> bool {
         self.inner.state.lock().edges.values().any(|edge| edge.abilities.contains(&ability))
     }
 
-    /// Returns the number of connected edges, and its changes.
+    /// Returns a receiver that tracks the number of connected edges.
     pub fn count(&self) -> watch::Receiver<usize> {
         self.inner.count.subscribe()
     }
@@ -142,8 +142,8 @@ impl Edges {
         state.edges.values().map(connected).collect()
     }
 
-    /// Has an edge carry out a job and returns the result. `limit` starts when an edge has accepted the job. `None` if
-    /// there is no edge for it or none answered.
+    /// Runs a job on an edge and returns the result. The timeout `limit` starts when an edge has accepted the job.
+    /// Returns `None` if no edge can run the job or none responded.
     pub(crate) async fn deliver(&self, job: &DeliveryJob, limit: Duration) -> Option<DeliveryResult> {
         if banyan_model::contact::is_held_by_an_edge(&job.contact) {
             return Box::pin(self.deliver_by_holder(job, limit)).await;
@@ -156,23 +156,23 @@ impl Edges {
             let result = self.hand_out(job).await?;
             match tokio::time::timeout(limit, result).await {
                 Ok(Ok(result)) => return Some(result),
-                // The stream ended: try another edge.
+                // The stream closed: try another edge.
                 Ok(Err(_)) => {}
-                // The edge still works on the job: its slot stays taken until it answers.
+                // The edge is still running the job, so its slot stays occupied until it responds.
                 Err(_) => return None,
             }
         }
         None
     }
 
-    /// Has every edge that can do a job carry it out, if it has a free slot, and returns the best result.
+    /// Runs a job on every capable edge that has a free slot, and returns the best result.
     pub(crate) async fn deliver_by_all(&self, job: &DeliveryJob, limit: Duration) -> Option<DeliveryResult> {
         let waiting = self.inner.state.lock().hand_out_to_all(job);
         let results = join_all(waiting.into_iter().map(|result| tokio::time::timeout(limit, result))).await;
         results.into_iter().flatten().flatten().min_by_key(convert::outcome)
     }
 
-    /// Gives a job to an edge, after waiting for a free slot. `None` if there is no edge.
+    /// Waits for a free slot and sends the job to that edge. Returns `None` if no edge can run the job.
     async fn hand_out(&self, job: &DeliveryJob) -> Option<oneshot::Receiver<DeliveryResult>> {
         loop {
             let mut slot_free = std::pin::pin!(self.inner.slot_free.notified());
@@ -196,9 +196,9 @@ impl Edges {
             state.edges.get_mut(&edge).and_then(|edge| edge.unanswered.remove(&result.job))
         };
         let Some(waiting) = waiting else {
-            return tracing::debug!(job = result.job, "a result that nobody waits for");
+            return tracing::debug!(job = result.job, "ignoring the result of an unknown delivery job");
         };
-        // The receiver may have given up.
+        // The receiver may have timed out.
         let _ = waiting.send(result);
         self.inner.slot_free.notify_one();
     }
@@ -211,14 +211,14 @@ impl Edges {
             edge
         };
         if let Some(edge) = edge {
-            tracing::info!(given_back = edge.unanswered.len(), "an edge's stream ended");
+            tracing::info!(given_back = edge.unanswered.len(), "delivery stream of an edge closed");
             drop(edge);
             self.inner.slot_free.notify_waiters();
         }
     }
 }
 
-/// Returns the abilities of an edge that this release knows. Edges of earlier releases tell them by booleans.
+/// Returns the edge's capabilities that this release knows. Edges of earlier releases report them as booleans.
 fn abilities(ready: &EgressReady) -> BTreeSet<EdgeAbility> {
     let mut abilities: BTreeSet<EdgeAbility> = ready.abilities().collect();
     if ready.manages_devices {
@@ -272,14 +272,14 @@ impl Results {
         self.end.edges.answered(self.end.id, result);
     }
 
-    /// Keeps the latest report of the edge.
+    /// Stores the edge's latest report.
     pub fn reported(&self, report: EdgeReport) {
         if let Some(edge) = self.end.edges.inner.state.lock().edges.get_mut(&self.end.id) {
             edge.report = Some(report);
         }
     }
 
-    /// The edge heard from a subscriber that it could not notify.
+    /// Records that the edge received a request from a subscriber that it had failed to notify.
     pub fn subscriber_is_back(&self, subscriber: &str) {
         self.end.edges.inner.failures.subscriber_is_back(subscriber);
     }

@@ -1,13 +1,14 @@
-//! The end of a subscription whose contact takes nothing.
+//! Ends a subscription whose contact accepts no notifications.
 //!
-//! Its creator learns the reason from a final notify, which is tried for [`Config::give_up_after`](super::Config) in
-//! case the contact works again. As long as it waits, a RETRIEVE of the subscription tells its creator the reason, too.
+//! A final notification reports the reason to the subscription's creator. It is retried for
+//! [`Config::give_up_after`](super::Config) in case the contact recovers. While it is pending, a RETRIEVE of the
+//! subscription by its creator also returns the reason.
 
 use super::source::{Source, SourceError};
 use banyan_model::{Operation, Path, StatusCode};
 
-/// Ends the subscription of a queue and removes the waiting notifies, at least up to `up_to`. `why`: status of the final
-/// notify; `None` if nobody would receive it.
+/// Ends the subscription of a queue and removes the pending notifications, at least up to `up_to`. `why` is the status
+/// of the final notification, or `None` if nobody would receive it.
 pub(super) async fn end<S: Source>(
     source: &S,
     queue: &Path,
@@ -15,8 +16,8 @@ pub(super) async fn end<S: Source>(
     why: Option<StatusCode>,
 ) -> Result<(), SourceError> {
     source.operate(Operation::EndSubscription { path: queue.clone(), final_status: why }).await?;
-    // If the subscription had ended before, with its resource for example, that changed nothing, and its notifies still
-    // wait in front of their final one.
+    // If the subscription had already ended, for example because its resource was deleted, the operation changed
+    // nothing, and its notifications are still queued ahead of the final one.
     let Some(head) = source.entries(queue, 1)?.into_iter().next() else { return Ok(()) };
     let before_last = match (source.final_notify(queue)?, why) {
         (Some(last), Some(_)) => last.saturating_sub(1),

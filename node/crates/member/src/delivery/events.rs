@@ -1,5 +1,4 @@
-//! One attempt to deliver the head of a queue of oneM2M's events. An edge writes the notification and finds the way to its
-//! target.
+//! One attempt to deliver the head of a oneM2M event queue. An edge builds the notification and resolves its target.
 
 use super::{
     attempt::{self, Failure, QueueAction, TRIES_MIN, Verdict},
@@ -77,7 +76,7 @@ pub(super) async fn deliver<S: Source>(
     };
     let shard = source.shard().0;
     let ri = id::resource_id(&subscription);
-    tracing::warn!(shard, %subscription, ri, why, "notification given up: the subscription ends");
+    tracing::warn!(shard, %subscription, ri, why, "notification abandoned, ending the subscription");
     context.counters.count(Fate::GivenUp);
     source.operate(Operation::EndSubscription { path: queue.clone(), final_status: None }).await?;
     Ok(QueueAction::Again(Duration::ZERO))
@@ -88,7 +87,7 @@ fn batch_size(entries: &[OutboxEntry]) -> Option<usize> {
     usize::try_from(event.subscription.long(extra::BATCH_SIZE)?).ok()
 }
 
-/// Returns the time that a subscription wants between two notifications.
+/// Returns the subscription's minimum interval between two notifications.
 fn pause(event: &Event) -> Duration {
     Duration::from_millis(
         event.subscription.long(extra::PAUSE).and_then(|ms| u64::try_from(ms).ok()).unwrap_or(0),

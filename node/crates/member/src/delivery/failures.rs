@@ -1,6 +1,6 @@
 //! Queues whose last delivery failed, with the reason, so that an operator can see why a subscriber receives nothing.
 //!
-//! Only this node has this information, and only while it leads the shards; the next leader starts with none.
+//! The records exist only on this node, and only while it leads the shard. The next leader starts with none.
 
 use banyan_model::{Path, Uri, outbox::Notify};
 use parking_lot::Mutex;
@@ -12,7 +12,8 @@ use tokio::sync::broadcast;
 
 /// Maximum length of a reason; a contact's response may be long.
 const WHY_MAX: usize = 200;
-/// Subscribers that came back and that a courier has not looked at yet. One that is missed costs a pause.
+/// Capacity of the channel that reports subscribers as reachable again. A dispatcher that misses a report waits out the
+/// backoff.
 const RETURNS_MAX: usize = 256;
 
 /// Failure record of a queue.
@@ -20,11 +21,12 @@ const RETURNS_MAX: usize = 256;
 pub struct DeliveryFailure {
     /// Number of consecutive failures.
     pub failures: u32,
-    /// Reason of the last failure.
+    /// Reason for the last failure.
     pub why: String,
 }
 
-/// A subscriber, and the server at which it wants its notifies. It may have several, and one of them may be gone.
+/// A subscriber and the server that receives its notifications. A subscriber may use several servers, and one of them
+/// may be gone.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Subscriber {
     entity: String,
@@ -32,19 +34,19 @@ pub(super) struct Subscriber {
 }
 
 impl Subscriber {
-    /// Returns the receiver of a notify; `None` if its entity is unknown.
+    /// Returns the receiver of a notification, or `None` if its entity is unknown.
     pub(super) fn of(notify: &Notify) -> Option<Subscriber> {
         Some(Subscriber::new(notify.creator.as_ref()?, &notify.contact))
     }
 
-    /// Returns an entity with the server of one of its contacts.
+    /// Creates a subscriber from an entity and one of its contacts.
     pub(super) fn new(entity: &str, contact: &str) -> Subscriber {
         let server = Uri::parse(contact).map_or(contact, |contact| contact.origin);
         Subscriber { entity: entity.to_owned(), server: server.to_owned() }
     }
 }
 
-/// Failure records of a node's couriers. Every queue in it is also tracked by a courier.
+/// Failure records of a node's dispatchers. Every recorded queue is also tracked by a dispatcher.
 #[derive(Debug)]
 pub struct DeliveryFailures {
     records: Mutex<Records>,
@@ -53,9 +55,9 @@ pub struct DeliveryFailures {
 
 #[derive(Debug, Default)]
 struct Records {
-    /// Each with its subscriber.
+    /// The failure and the subscriber of each queue.
     queues: HashMap<Path, (DeliveryFailure, Option<Subscriber>)>,
-    /// By entity.
+    /// The queues of each subscriber entity.
     by_subscriber: HashMap<String, BTreeSet<Path>>,
 }
 
@@ -66,7 +68,7 @@ impl Default for DeliveryFailures {
 }
 
 impl DeliveryFailures {
-    /// Records a failure in a row of `failures` ones.
+    /// Records a failed delivery. `failures` is the number of consecutive failures.
     pub(super) fn record(&self, queue: &Path, subscriber: Option<&Subscriber>, failures: u32, why: &str) {
         let why = why[..why.floor_char_boundary(WHY_MAX)].to_owned();
         let records = &mut *self.records.lock();
@@ -77,7 +79,7 @@ impl DeliveryFailures {
         records.queues.insert(queue.clone(), (failure, subscriber.cloned()));
     }
 
-    /// Removes the record of a queue, because its last try did not fail.
+    /// Removes the record of a queue whose last attempt did not fail.
     pub(super) fn clear(&self, queue: &Path) {
         let records = &mut *self.records.lock();
         let Some((_, Some(subscriber))) = records.queues.remove(queue) else { return };
@@ -89,12 +91,13 @@ impl DeliveryFailures {
         }
     }
 
-    /// A subscriber sent a request: the couriers try all its queues at once.
+    /// Makes the dispatchers retry all queues of a subscriber early, because it sent a request.
     pub(super) fn subscriber_is_back(&self, subscriber: &str) {
         self.try_again(subscriber, |_| true);
     }
 
-    /// A subscriber took a notify: the couriers try its queues for the same server at once.
+    /// Makes the dispatchers retry a subscriber's queues for one server early, because that server accepted a
+    /// notification.
     pub(super) fn contact_is_back(&self, subscriber: &Subscriber) {
         self.try_again(&subscriber.entity, |known| known == subscriber);
     }
@@ -110,12 +113,12 @@ impl DeliveryFailures {
             queues.iter().filter(is_concerned).cloned().collect()
         };
         if !queues.is_empty() {
-            // No courier: nothing is delivered here.
+            // Sending fails only if no dispatcher runs, in which case there is nothing to retry.
             let _ = self.returns.send(queues);
         }
     }
 
-    /// The queues of each subscriber that is back.
+    /// Subscribes to the queue lists of subscribers that are reachable again.
     pub(super) fn returns(&self) -> broadcast::Receiver<Arc<[Path]>> {
         self.returns.subscribe()
     }

@@ -1,12 +1,12 @@
-//! Requests stored for another SCL (docs/standard/procedures.md 16): each is forwarded when it is the first of its lane
-//! and the policies allow a network.
+//! Store-and-forward requests to another SCL (docs/standard/procedures.md 16). A request is forwarded when it is the
+//! first in its queue and the policies allow a network.
 //!
 //! | outcome | effect |
 //! | --- | --- |
-//! | another request of its lane comes first | it waits until that one has its response |
-//! | no network may be used | looked at again when one may be, and at intervals, because policies change |
-//! | a response, including a refusal | it replaces the request, in the log |
-//! | the SCL was not reached, or the outcome is unknown | tried again at growing intervals until the deadline |
+//! | another request is ahead in the queue | waits until that request has a response |
+//! | no network may be used | checked again when one is allowed, and periodically, because policies change |
+//! | a response, including an error | the response replaces the request, in the log |
+//! | the SCL was not reached, or the outcome is unknown | retried with backoff until the deadline |
 //! | the deadline passes | one attempt regardless of policies and order; then GATEWAY_TIMEOUT |
 
 use super::{
@@ -27,7 +27,7 @@ use banyan_proto::convert;
 use bytes::Bytes;
 use std::time::{Duration, Instant};
 
-/// Longest interval of checks while an SCL is unreachable or its networks may not be used.
+/// Maximum interval between checks while an SCL is unreachable or its networks may not be used.
 const LOOK: Duration = Duration::from_secs(5);
 
 /// A stored request at the head of its queue, with its record.
@@ -37,11 +37,11 @@ pub(super) struct StoredRequest<'a> {
     pub(super) request: &'a Bytes,
     pub(super) deferred: &'a DeferredRequest,
     pub(super) forwarding: &'a ForwardingTerms,
-    /// Maximum size of its response in octets.
+    /// Maximum size of the response in bytes.
     pub(super) octets_max: u64,
 }
 
-/// Forwards the stored request, or returns when to look again.
+/// Forwards the stored request, or returns when to check again.
 pub(super) async fn forward<S: Source>(
     source: &S,
     context: &CourierContext,
@@ -76,7 +76,7 @@ pub(super) async fn forward<S: Source>(
         }
         ForwardOutcome::Wait(wait) => return Ok(QueueAction::Held(wait.min(time_left).min(LOOK))),
         ForwardOutcome::Failed(why) => {
-            tracing::debug!(shard = source.shard().0, %place, ?why, "a stored request is not passed on yet");
+            tracing::debug!(shard = source.shard().0, %place, ?why, "stored request not forwarded, will retry");
             context.counters.count(Fate::Failed);
             let pause = context.pause(failures.saturating_add(1)).min(LOOK);
             return Ok(QueueAction::Tried(pause.min(time_left)));
@@ -88,10 +88,10 @@ pub(super) async fn forward<S: Source>(
 fn timed_out(why: &ResponsePrimitive) -> ResponsePrimitive {
     let info = match (why.status, why.info.as_str()) {
         (StatusCode::Accepted, _) => {
-            "the next SCL has accepted the request, its answer has not come".to_owned()
+            "the next SCL accepted the request, but its response did not arrive in time".to_owned()
         }
-        (status, "") => format!("the delay is over: {status:?}"),
-        (_, info) => format!("the delay is over: {info}"),
+        (status, "") => format!("the tolerable delay expired: {status:?}"),
+        (_, info) => format!("the tolerable delay expired: {info}"),
     };
     Refusal::new(StatusCode::GatewayTimeout, info).into()
 }

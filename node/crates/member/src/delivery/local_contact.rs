@@ -1,10 +1,10 @@
-//! Contacts inside this SCL: a container, a channel, or an application that is reached through it.
+//! Contacts inside this SCL: a container, a channel, or an application that is reached through this SCL.
 //!
-//! Such a contact receives the same notify as an external one, as a request in the name of the subscription's creator:
-//! the SCL itself may write everywhere, and would lend that right to any subscriber. The request id is derived from the
-//! queue and the entry (`outbox::delivery_id`). When a notify is sent again after a lost response or by another leader,
-//! the receiver's reply table recognises it. The table forgets an id after 15 minutes without a notify of the same
-//! subscription; a later repetition is stored a second time.
+//! A local contact receives the same notification as an external one, as a request from the subscription's creator. The
+//! SCL itself may write anywhere, so sending as the SCL would lend that permission to any subscriber. The request id is
+//! derived from the queue and the entry (`outbox::delivery_id`), so the receiver's reply table deduplicates a
+//! notification that is resent after a lost response or by another leader. The table drops an id after 15 minutes
+//! without a notification from the same subscription; a later retry is stored a second time.
 
 use super::{
     attempt::{Failure, Verdict},
@@ -19,10 +19,10 @@ use banyan_model::{
 };
 use std::time::{Duration, Instant};
 
-/// Sends a notify that covers the first entries up to `notify.up_to`.
+/// Sends a notification that covers the first entries up to `notify.up_to`.
 ///
-/// A container receives the entries one by one, each with its own id: which entries form a notify depends on when the
-/// courier looks, and may differ after a retry.
+/// A container receives the entries one by one, each with its own id, because the batching of entries depends on when
+/// the dispatcher reads the queue and may differ on a retry.
 pub(super) async fn notify<S: Source>(
     source: &S,
     context: &CourierContext,
@@ -69,7 +69,7 @@ async fn send<S: Source>(
     notify: outbox::Notify,
     deadline: Instant,
 ) -> Verdict {
-    let Some(creator) = notify.creator else { return Verdict::Hopeless("nobody knows who subscribed") };
+    let Some(creator) = notify.creator else { return Verdict::Hopeless("the subscription's creator is unknown") };
     let format = match notify.media {
         NotifyMedia::Xml => Format::Xml,
         NotifyMedia::Json => Format::Json,
@@ -99,7 +99,7 @@ async fn send<S: Source>(
     }
     if answer.status == StatusCode::Ok && !answer.info.is_empty() {
         // Some instances could not keep their ids.
-        tracing::info!(subscription, contact = notify.contact, info = answer.info, "notify stored");
+        tracing::info!(subscription, contact = notify.contact, info = answer.info, "notification stored");
     }
     judge(answer)
 }
@@ -111,7 +111,7 @@ pub(super) fn judge(answer: ResponsePrimitive) -> Verdict {
         status => Verdict::Failed(Failure {
             why: format!("{status:?}: {}", answer.info),
             retry_after: answer.retry_after_ms.map(|ms| Duration::from_millis(ms.into())),
-            // The contact may be created anew, or its right be given back.
+            // The contact may be recreated, or the permission restored.
             is_refusal: matches!(
                 status,
                 StatusCode::NotFound | StatusCode::Forbidden | StatusCode::PermissionDenied

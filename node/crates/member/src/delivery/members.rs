@@ -1,4 +1,5 @@
-//! The members in a notify about one of sclBase's collections. They live in all shards, so the outbox entry lists none.
+//! Adds the member list to a notification about one of sclBase's collections. The members are spread over all shards,
+//! so the outbox entry lists none.
 
 use super::{courier::CourierContext, source::Source};
 use banyan_model::{
@@ -7,11 +8,11 @@ use banyan_model::{
 };
 use std::time::{Duration, Instant};
 
-/// Age up to which a member counts as new when its notify is made.
+/// Maximum age at which a member counts as new when the notification is built.
 const NEW_FOR: Duration = Duration::from_secs(60);
 
-/// Completes a notify with what a RETRIEVE shows the subscriber. For a collection with more than `request.members_max`
-/// members it lists the new ones. `at`: time of the collection's change.
+/// Completes a notification with the result of a RETRIEVE by the subscriber. If the collection has more than
+/// `request.members_max` members, only the new ones are listed. `at` is the time at which the collection changed.
 pub(super) async fn listed<S: Source>(
     source: &S,
     context: &CourierContext,
@@ -39,7 +40,7 @@ pub(super) async fn listed<S: Source>(
             notify.body = body;
         }
         _ if answer.status == StatusCode::Forbidden => {
-            // The first list is that of the collection's own members; the others are for announced ones.
+            // The first list holds the collection's own members; the others hold announced members.
             let Some((list, member_type)) = lists.first() else { return notify };
             let created = new_members(source, &watched, *member_type, at, subscriber, deadline).await;
             match &mut notify.body {
@@ -48,12 +49,12 @@ pub(super) async fn listed<S: Source>(
                 _ => {}
             }
         }
-        _ => tracing::debug!(subscription = %queue, status = ?answer.status, "a notify does without members"),
+        _ => tracing::debug!(subscription = %queue, status = ?answer.status, "cannot list members, notifying without them"),
     }
     notify
 }
 
-/// Members of a root collection that the subscriber may discover and that were created shortly before `at`.
+/// Returns the members of a root collection that the subscriber may discover and that were created shortly before `at`.
 async fn new_members<S: Source>(
     source: &S,
     collection: &Path,

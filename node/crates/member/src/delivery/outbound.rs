@@ -9,7 +9,7 @@ use banyan_proto::{
 };
 use std::time::{Duration, Instant};
 
-/// Extra time for the edge, beyond the request's time limit.
+/// Extra time for the edge, on top of the request's timeout.
 const EDGE_SLACK: Duration = Duration::from_secs(1);
 
 /// Sends requests out of the cluster through the connected edges.
@@ -31,14 +31,14 @@ impl OutboundClient for EgressOutside {
         let edges = self.edges.clone();
         Box::pin(async move {
             if time_left.is_zero() {
-                return Refusal::new(StatusCode::GatewayTimeout, "no time was left").into();
+                return Refusal::new(StatusCode::GatewayTimeout, "the deadline expired before the request was sent").into();
             }
             match tokio::time::timeout(time_left + EDGE_SLACK, edges.deliver(&job, time_left + EDGE_SLACK))
                 .await
             {
                 Ok(Some(result)) => answer(result),
-                Ok(None) => Refusal::new(StatusCode::ServiceUnavailable, "no edge answered").into(),
-                Err(_) => Refusal::new(StatusCode::GatewayTimeout, "no edge had room in time").into(),
+                Ok(None) => Refusal::new(StatusCode::ServiceUnavailable, "no edge responded").into(),
+                Err(_) => Refusal::new(StatusCode::GatewayTimeout, "timed out waiting for an edge with free capacity").into(),
             }
         })
     }
@@ -47,7 +47,7 @@ impl OutboundClient for EgressOutside {
 fn answer(result: DeliveryResult) -> ResponsePrimitive {
     match result.response.map(convert::response_from_bytes) {
         Some(Ok(response)) => response,
-        Some(Err(error)) => Refusal::new(StatusCode::BadGateway, format!("the answer: {error}")).into(),
+        Some(Err(error)) => Refusal::new(StatusCode::BadGateway, format!("invalid response: {error}")).into(),
         None => Refusal::new(StatusCode::BadGateway, result.transport_error).into(),
     }
 }

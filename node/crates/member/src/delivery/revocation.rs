@@ -1,14 +1,15 @@
-//! Decides when the subscriptions of a shard are checked for whether their subscribers may still read the resource, even if
-//! nothing happens that would be notified (docs/standard/procedures.md 8.5).
+//! Schedules the checks that a shard's subscribers may still read their resources, even when there is nothing to notify
+//! (docs/standard/procedures.md 8.5).
 //!
-//! - A new subscription, and one whose resource gets another accessRight, is checked at once. So the shard is told when that right
-//!   changes (docs/decisions/0073).
-//! - When a right changes of which this node has a replica, the subscriptions that it governs are checked at once.
-//! - A new leader checks all subscriptions once, because nobody else knows what its predecessor had not finished.
-//! - Regular rounds find changes of rights at other SCLs.
+//! - A new subscription, or one whose resource gets a different accessRight, is checked immediately. The check also
+//!   registers the shard for changes to that accessRight (docs/decisions/0073).
+//! - When an accessRight with a replica on this node changes, the subscriptions that it governs are checked
+//!   immediately.
+//! - A new leader checks all subscriptions once, because it cannot know which checks its predecessor left unfinished.
+//! - Periodic rounds detect changes to accessRights on other SCLs.
 //!
-//! While a check is impossible, for example because a member of an older release cannot tell of changes, it is repeated soon.
-//! The right is also checked before each notify.
+//! A check that cannot complete, for example because a node of an older release cannot report changes, is retried soon.
+//! The permission is also checked before each notification.
 
 use super::source::{LeaderState, Source};
 use crate::request::CheckedPage;
@@ -23,23 +24,24 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-/// Longest time until a new leader begins its round. It is random, so that the shards of a lost node do not all begin together.
+/// Maximum delay before a new leader starts its round. The delay is random, so that the shards of a failed node do not
+/// all start together.
 const FIRST_WITHIN: Duration = Duration::from_secs(2);
-/// Pause after a round that could not check everything.
+/// Delay after a round that could not check everything.
 const REPEAT: Duration = Duration::from_secs(10);
-/// Pause between two pages of a round, so that requests come first.
+/// Delay between two pages of a round, so that requests take priority.
 const BREATH: Duration = Duration::from_millis(100);
 
 /// Reasons for a check.
 pub(super) struct Triggers {
     /// Changed accessRights of which this node has a replica.
     pub(super) rights: broadcast::Receiver<Path>,
-    /// Subscriptions of the shard that begin, or get another right over what they watch.
+    /// Subscriptions of the shard that are new, or whose resource has a different accessRight.
     pub(super) subscriptions: broadcast::Receiver<Path>,
     pub(super) leadership: watch::Receiver<Leadership>,
 }
 
-/// Runs forever; the caller ends it. `every` zero: no regular rounds.
+/// Runs until the caller drops the future. If `every` is zero, there are no periodic rounds.
 pub(super) async fn run<S: Source>(source: &S, every: Duration, triggers: Triggers) {
     let Triggers { mut rights, mut subscriptions, mut leadership } = triggers;
     let mut round = Round { every, after: None, is_complete: true, due: None };
@@ -78,7 +80,8 @@ pub(super) async fn run<S: Source>(source: &S, every: Duration, triggers: Trigge
     }
 }
 
-/// Checks the subscriptions that a right governs. Returns false if this replica leads and that has to be repeated.
+/// Checks the subscriptions that an accessRight governs. Returns false if this replica is the leader and the check must
+/// be repeated.
 async fn is_checked<S: Source>(source: &S, right: &Path) -> bool {
     let mut after = None;
     let mut is_complete = true;
@@ -101,18 +104,19 @@ struct Round {
     every: Duration,
     /// End of the previous page.
     after: Option<Vec<u8>>,
-    /// False if something of this round has to be repeated.
+    /// False if part of this round must be repeated.
     is_complete: bool,
     /// Time of the next page.
     due: Option<Instant>,
 }
 
 impl Round {
-    /// Begins again at the first subscription, after this time or sooner.
+    /// Schedules a new round from the first subscription, to start within `pause`.
     fn begin_within(&mut self, pause: Duration) {
         let at = Instant::now() + pause;
         if self.after.is_some() {
-            // Those that were checked already are checked again in the next round.
+            // A round is in progress. The subscriptions that it has already covered are checked again in the next
+            // round.
             self.is_complete = false;
         } else {
             self.due = Some(self.due.map_or(at, |due| due.min(at)));
@@ -127,10 +131,10 @@ impl Round {
         let pause = if self.after.is_some() {
             Some(BREATH)
         } else if !std::mem::replace(&mut self.is_complete, true) {
-            // A follower begins when it is elected.
+            // A follower starts a round when it is elected.
             (source.leading() != LeaderState::No).then_some(REPEAT)
         } else {
-            // The random part keeps the rounds of all shards apart after they have begun together.
+            // The jitter spreads out the rounds of shards that started together.
             (!self.every.is_zero()).then(|| self.every.mul_f64(rand::random_range(0.75..1.25)))
         };
         self.due = pause.map(|pause| Instant::now() + pause);

@@ -1,5 +1,5 @@
-//! Tells sclBase's subtree that children of a root collection were created or deleted, and frees the names of oneM2M that they
-//! had.
+//! Informs sclBase's subtree that children of a root collection were created or deleted, and releases the oneM2M names
+//! of the deleted children.
 
 use super::{
     attempt::QueueAction,
@@ -15,13 +15,14 @@ use banyan_model::{
 };
 use std::time::{Duration, Instant};
 
-/// Pause of a shard after it has told sclBase's shard of new applications and the like, for each shard of the cluster: that one
-/// gets 100 such messages a second, however many applications are created.
+/// Delay after a shard has reported changes to sclBase's shard. It is multiplied by the number of shards, so that
+/// sclBase's shard receives at most 100 such messages per second, however many applications are created.
 const CHANGE_PAUSE: Duration = Duration::from_millis(10);
-/// Notifies list what was created in the minute before the last change.
+/// Upper bound for that delay, because notifications list only the members created in the minute before the last
+/// change.
 const CHANGE_PAUSE_MAX: Duration = Duration::from_secs(30);
 
-/// Passes all changes that wait on by one message.
+/// Forwards all pending changes in one message.
 pub(super) async fn pass_on<S: Source>(
     source: &S,
     context: &CourierContext,

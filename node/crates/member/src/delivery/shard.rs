@@ -1,4 +1,4 @@
-//! A shard of this node, as the source of a courier.
+//! A local shard as the source of a dispatcher.
 
 use super::source::{LeaderState, NotifyTiming, Source, SourceError};
 use crate::{
@@ -16,7 +16,7 @@ use banyan_program::error_chain::with_causes;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Time limit for an answer of sclBase's shard; after that the message is sent again.
+/// Timeout for a response from another shard, after which the message is resent.
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) struct ShardSource {
@@ -120,7 +120,7 @@ impl Source for ShardSource {
 
     async fn tell(&self, dependent: &Dependent) -> Result<(), SourceError> {
         let Dependent { right, shard, .. } = dependent;
-        // The shard that took over its subscriptions is a dependent of its own.
+        // The shard that took over the subscriptions is a dependent in its own right.
         if self.desk.is_merged(*shard) {
             return Ok(());
         }
@@ -199,8 +199,8 @@ impl Source for ShardSource {
     }
 }
 
-/// Maps a refused operation to an error, so that it is tried again after a pause. Without the pause it would be
-/// delivered and refused in a tight loop.
+/// Maps a rejected operation to an error, so that it is retried with backoff. Otherwise the entry would be delivered
+/// and rejected in a tight loop.
 fn done(response: &ResponsePrimitive) -> Result<(), SourceError> {
     match response.status {
         StatusCode::Ok | StatusCode::Created | StatusCode::Accepted | StatusCode::Deleted => Ok(()),

@@ -1,4 +1,4 @@
-//! The interface between a courier and its shard; a test implements it with a list.
+//! The interface between a dispatcher and its shard. Tests implement it with a mock.
 
 use crate::{
     request::{CheckedPage, ForwardOutcome},
@@ -23,23 +23,24 @@ pub(super) trait Source: Send + Sync + 'static {
         self.shard()
     }
 
-    /// Returns the number of shards of the cluster.
+    /// Returns the number of shards in the cluster.
     fn shards(&self) -> usize;
 
     /// Returns the names of this SCL.
     fn scl(&self) -> &Scl;
 
-    /// Returns whether this replica leads.
+    /// Returns whether this replica is the leader.
     fn leading(&self) -> LeaderState;
 
-    /// Returns the queues that received entries since the last call; all queues after this replica has become the
-    /// leader. Returns none, and forgets none, while the state is not [`LeaderState::Ready`].
+    /// Returns the queues that received entries since the last call, or all queues after this replica has become the
+    /// leader. While the state is not [`LeaderState::Ready`], returns nothing and keeps the queues pending.
     fn take_queues(&self) -> Vec<(Path, Due)>;
 
     /// Returns the oldest entries of a queue, at most `max`.
     fn entries(&self, queue: &Path, max: usize) -> Result<Vec<OutboxEntry>, SourceError>;
 
-    /// Returns the sequence of the newest entry of a queue if it is a final notify: then the subscription has ended.
+    /// Returns the sequence of a queue's newest entry if that is a final notification, which means that the
+    /// subscription has ended.
     fn final_notify(&self, queue: &Path) -> Result<Option<u64>, SourceError>;
 
     /// Returns the time since `at`; zero if it is in the future.
@@ -48,11 +49,12 @@ pub(super) trait Source: Send + Sync + 'static {
     /// Returns the time until `at`; zero if it has passed.
     fn until(&self, at: Timestamp) -> Duration;
 
-    /// Returns how long the subscription's notifies must or may wait.
+    /// Returns how long the subscription's notifications must or may be delayed.
     fn patience(&self, subscription: &Path) -> Result<NotifyTiming, SourceError>;
 
-    /// Returns how long an aggregation still collects after its oldest notify: until delayTolerance if that is later,
-    /// otherwise for `window`. Zero once the aggregation is gone.
+    /// Returns the remaining time for which an aggregation collects: until delayTolerance if that is later than the
+    /// oldest notification, otherwise until `window` after that notification. Returns zero once the aggregation is
+    /// gone.
     fn collects(
         &self,
         aggregation: &Path,
@@ -60,24 +62,24 @@ pub(super) trait Source: Send + Sync + 'static {
         window: Duration,
     ) -> Result<Duration, SourceError>;
 
-    /// Returns whether the subscriber may still receive notifies about the resource.
+    /// Returns whether the subscriber may still receive notifications about the resource.
     fn may_notify(&self, subscription: &Path) -> impl Future<Output = Result<bool, SourceError>> + Send;
 
-    /// Ends subscriptions whose subscribers may no longer read: of those on resources governed by `right`, or of all, one page.
-    /// `after`: end of the previous page.
+    /// Checks one page of subscriptions and ends those whose subscribers may no longer read. If `right` is set, only
+    /// subscriptions to resources that it governs are checked. `after` is the end of the previous page.
     fn check(
         &self,
         right: Option<&Path>,
         after: Option<&[u8]>,
     ) -> impl Future<Output = Result<CheckedPage, SourceError>> + Send;
 
-    /// Ends a subscription if its subscriber may no longer read; returns false if that has to be checked again.
+    /// Ends a subscription if its subscriber may no longer read. Returns false if the check must be repeated.
     fn check_one(&self, subscription: &Path) -> impl Future<Output = Result<bool, SourceError>> + Send;
 
-    /// Returns the time for which a right may be used in another shard after it has changed.
+    /// Returns how long another shard may keep using an accessRight after it has changed.
     fn rights_lease(&self) -> Duration;
 
-    /// Has another shard check the subscriptions of which a right has changed.
+    /// Makes a dependent shard check the subscriptions that a changed accessRight governs.
     fn tell(&self, dependent: &Dependent) -> impl Future<Output = Result<(), SourceError>> + Send;
 
     /// Returns the differences between the announcements of a resource and its announceTo.
@@ -96,7 +98,7 @@ pub(super) trait Source: Send + Sync + 'static {
         self.call_as(uri, RequestId::default(), request, deadline)
     }
 
-    /// Like `call`, with a request id: inside this SCL the request is carried out once, however often it is sent.
+    /// Like `call`, but with a request id, so that retries inside this SCL are deduplicated.
     fn call_as(
         &self,
         uri: &str,
@@ -105,10 +107,10 @@ pub(super) trait Source: Send + Sync + 'static {
         deadline: Instant,
     ) -> impl Future<Output = ResponsePrimitive> + Send;
 
-    /// Returns the record of the request at `place`, and how many more octets may be stored for its entity.
+    /// Returns the record of the request at `place`, and how many more bytes may be stored for its entity.
     fn deferred(&self, place: &Path) -> Result<Option<(DeferredRequest, u64)>, SourceError>;
 
-    /// Carries out a request that was accepted before. `Err` if the outcome is unknown.
+    /// Executes a previously accepted request. Returns `Err` if the outcome is unknown.
     fn carry_out(
         &self,
         id: RequestId,
@@ -140,7 +142,7 @@ pub(super) trait Source: Send + Sync + 'static {
     ) -> impl Future<Output = Result<(), SourceError>> + Send;
 }
 
-/// Timing of a subscription's notifies; empty for a subscription that is gone.
+/// Timing of a subscription's notifications. Has the default values if the subscription is gone.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct NotifyTiming {
     /// minimalTimeBetweenNotifications.
@@ -152,15 +154,15 @@ pub(super) struct NotifyTiming {
 /// Leadership of a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum LeaderState {
-    /// It leads and may serve.
+    /// The replica is the leader and may serve.
     Ready,
-    /// It leads, but its lease is not confirmed yet.
+    /// The replica is the leader, but its lease is not confirmed yet.
     NotYet,
-    /// It does not lead.
+    /// The replica is not the leader.
     No,
 }
 
-/// Reason why a source did not carry out a call.
+/// Reason why a call to a source failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SourceError {
     /// This replica may not serve now; see [`LeaderState`].

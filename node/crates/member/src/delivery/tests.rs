@@ -1,4 +1,4 @@
-//! Couriers over a mock shard that is a list, and edges with prepared responses.
+//! Tests of dispatchers with a mock shard and mock edges.
 
 #![allow(clippy::unwrap_used)]
 
@@ -44,7 +44,7 @@ use tokio::{sync::watch, task::JoinSet};
 
 const SOON: Due = Due { soon: true, by: None };
 const PATIENCE: Duration = Duration::from_secs(20);
-/// Number of subscriptions that are checked at once.
+/// Number of subscriptions checked per page.
 const PAGE: usize = 64;
 
 /// Content of the mock shard, and a log of events.
@@ -54,11 +54,11 @@ struct State {
     told: Vec<(Path, Due)>,
     log: Vec<String>,
     forbidden: BTreeSet<Path>,
-    /// Subscriptions without entries, each with the right that governs the watched resource.
+    /// Subscriptions without entries, each with the accessRight that governs its resource.
     watching: Vec<(Path, Path)>,
-    /// Number of pages of them that were checked.
+    /// Number of subscription pages that were checked.
     checked_pages: usize,
-    /// Number of next checks that have to be repeated.
+    /// Number of upcoming checks that fail and must be repeated.
     failing_checks: usize,
     /// Responses of contacts inside the SCL; they accept everything once the list is empty.
     answers: BTreeMap<String, VecDeque<StatusCode>>,
@@ -274,7 +274,7 @@ impl Source for List {
             Operation::EndSubscription { path, final_status } => {
                 let queue = state.queues.entry(path.clone()).or_default();
                 match (queue.last().cloned(), final_status) {
-                    // It has ended before.
+                    // The subscription has already ended.
                     (Some(last), _) if is_final(&last) => {}
                     (Some(last), Some(status)) => {
                         if status == StatusCode::PermissionDenied {
@@ -349,9 +349,8 @@ fn subscription(name: &str) -> Path {
     Path::parse(&format!("/applications/a/subscriptions/{name}")).unwrap()
 }
 
-/// Parses an outbox. `s 1 2/ 3!`: subscription `s` has three notifies, the second to a contact inside the SCL, the
-/// third its final one. Each has its own contact, so that no two are combined. `applications 1 2` are messages to
-/// sclBase.
+/// Parses an outbox. In `s 1 2/ 3!`, subscription `s` has three notifications: the second goes to a local contact, and
+/// the third is final. Each has its own contact, so that none are batched. `applications 1 2` are messages to sclBase.
 fn outbox(text: &str, creator: Option<&str>) -> BTreeMap<Path, Vec<OutboxEntry>> {
     let mut queues = BTreeMap::new();
     for line in text.lines() {
@@ -407,7 +406,7 @@ struct Scene {
     inside: BTreeMap<String, VecDeque<StatusCode>>,
     creator: Option<&'static str>,
     slots: u32,
-    /// The subscriber sends requests all the time.
+    /// True if the subscriber sends requests continuously.
     is_heard_of: bool,
     deferred: BTreeMap<Path, DeferredRequest>,
     outcomes: VecDeque<StatusCode>,
@@ -438,8 +437,9 @@ impl Default for Scene {
 }
 
 impl Scene {
-    /// Runs until the outbox is empty and returns the events in order. `answers`: lines with a contact and its
-    /// responses, one word per try: a status, `-` for no response, `lost` for an edge whose stream ends. Default 200.
+    /// Runs until the outbox is empty and returns the events in order. Each line of `answers` has a contact and its
+    /// responses, one word per attempt: a status, `-` for no response, or `lost` for an edge whose stream closes. The
+    /// default is 200.
     async fn play(self, text: &str, answers: &str) -> Vec<String> {
         let queues = outbox(text, self.creator);
         let state = self.deliver(queues, answers).await;
@@ -560,7 +560,7 @@ async fn a_queue_is_delivered_in_order_one_at_a_time() {
 }
 
 #[tokio::test]
-async fn what_is_not_taken_is_tried_again_before_anything_later() {
+async fn a_failed_delivery_is_retried_before_later_entries() {
     let expected =
         ["deliver s/1", "deliver s/1", "deliver s/1", "acknowledge s 1", "deliver s/2", "acknowledge s 2"];
     check("s 1 2", "s/1 503 -", &expected).await;
@@ -570,20 +570,20 @@ async fn what_is_not_taken_is_tried_again_before_anything_later() {
 }
 
 #[tokio::test]
-async fn a_subscriber_that_is_back_does_not_wait_for_the_next_pause() {
+async fn activity_of_the_subscriber_cuts_the_backoff_short() {
     let hour = Duration::from_secs(3600);
     let scene = Scene::default();
     let config = Config { retry_min: Duration::from_millis(5), retry_max: hour, ..scene.config.clone() };
-    // The tenth pause would be longer than the test may take.
+    // The tenth backoff would exceed the test's timeout.
     let refusals = "503 ".repeat(12);
     let log = Scene { config, is_heard_of: true, ..scene }.play("s 1", &format!("s/1 {refusals}")).await;
     assert_eq!(log.len(), 14, "{log:?}");
     assert_eq!(log.last().map(String::as_str), Some("acknowledge s 1"));
 }
 
-/// One application has two contacts. The notifies that one of them takes must not make the other one's pauses short.
+/// One application has two contacts. Successful deliveries to one must not shorten the backoff of the other.
 #[tokio::test]
-async fn a_contact_that_is_gone_is_not_knocked_at_because_another_one_takes_notifies() {
+async fn a_dead_contact_keeps_its_backoff_while_another_contact_accepts_notifications() {
     let scene = Scene::default();
     let retry_min = Duration::from_millis(20);
     let config = Config { retry_min, retry_max: PATIENCE, ..scene.config.clone() };
@@ -592,20 +592,20 @@ async fn a_contact_that_is_gone_is_not_knocked_at_because_another_one_takes_noti
     let begun = Instant::now();
     let log = scene.play(&format!("dead 1\nalive{many}"), "dead/1 - - - - - - 200").await;
     assert_eq!(log.iter().filter(|line| *line == "deliver dead/1").count(), 7);
-    // Six pauses, each twice as long as the one before, a quarter less by chance.
+    // Six backoffs, each twice the previous one, less up to a quarter for jitter.
     let pauses = retry_min * 63;
     assert!(begun.elapsed() > pauses.mul_f64(0.7), "{:?}", begun.elapsed());
 }
 
 #[tokio::test]
-async fn a_contact_that_is_gone_ends_the_subscription_and_is_told_nothing() {
+async fn a_410_ends_the_subscription_without_a_final_notification() {
     check("s 1 2 3", "s/1 410", &["deliver s/1", "end s"]).await;
     check("s 1 2 3", "s/2 410", &["deliver s/1", "acknowledge s 1", "deliver s/2", "end s"]).await;
 }
 
-/// The contact is deployed anew, and the proxy in front of it answers meanwhile.
+/// The contact is being redeployed, and its proxy responds in the meantime.
 #[tokio::test]
-async fn a_refusal_is_tried_again_as_any_failure_however_old_the_notify_is() {
+async fn a_rejection_is_retried_like_any_failure_even_for_an_old_notification() {
     let expected = ["deliver s/1", "deliver s/1", "deliver s/1", "acknowledge s 1"];
     for statuses in ["404 404", "401 403", "403 404"] {
         let scene = Scene { age: Duration::from_secs(5 * 3600), ..Scene::default() };
@@ -613,14 +613,14 @@ async fn a_refusal_is_tried_again_as_any_failure_however_old_the_notify_is() {
     }
 }
 
-/// A scene in which a contact may refuse for this time.
+/// Returns a scene in which a contact may reject notifications for this long.
 fn patient(refused_give_up_after: Duration) -> Scene {
     let scene = Scene::default();
     Scene { config: Config { refused_give_up_after, ..scene.config.clone() }, ..scene }
 }
 
 #[tokio::test]
-async fn a_refusal_that_lasts_ends_the_subscription_and_a_final_notify_tells_why() {
+async fn a_persistent_rejection_ends_the_subscription_with_a_final_notification() {
     let refusals = "404 ".repeat(100);
     let log = patient(Duration::from_millis(50)).play("s 1 2", &format!("s/1 {refusals}\ns/2 404 404")).await;
     let tries = log.iter().take_while(|line| *line == "deliver s/1").count();
@@ -633,15 +633,15 @@ async fn a_refusal_that_lasts_ends_the_subscription_and_a_final_notify_tells_why
         "deliver s/2",
         "acknowledge s 3",
     ];
-    assert_eq!(log[tries..], expected, "the final notify waits until the contact works again");
+    assert_eq!(log[tries..], expected, "the final notification waits until the contact recovers");
 
     let log = patient(Duration::ZERO).play("s 1", "s/1 404").await;
     assert_eq!(log, ["deliver s/1", "end s Forbidden", "acknowledge s 1", "deliver s/1", "acknowledge s 2"]);
 }
 
-/// Its resource was deleted while notifies waited: the subscription cannot be ended again.
+/// The resource was deleted while notifications were pending, so the subscription cannot be ended again.
 #[tokio::test]
-async fn what_waits_for_a_subscription_that_has_ended_goes_with_it() {
+async fn pending_notifications_of_an_ended_subscription_are_dropped_too() {
     let expected = ["deliver s/1", "end s", "acknowledge s 3"];
     check("s 1 2 3!", "s/1 410", &expected).await;
     let log = patient(Duration::ZERO).play("s 1 2 3!", "s/1 404").await;
@@ -650,26 +650,26 @@ async fn what_waits_for_a_subscription_that_has_ended_goes_with_it() {
 }
 
 #[tokio::test]
-async fn a_last_notify_is_forgotten_once_it_was_delivered_or_refused() {
+async fn a_final_notification_is_removed_once_delivered_or_rejected() {
     check("s 4!", "", &["deliver s/4", "acknowledge s 4"]).await;
     check("s 4!", "s/4 410", &["deliver s/4", "acknowledge s 4"]).await;
 }
 
 #[tokio::test]
-async fn an_edge_whose_stream_ends_gives_its_jobs_back() {
+async fn jobs_are_reassigned_when_the_stream_of_an_edge_closes() {
     let expected = ["deliver s/1", "deliver s/1", "acknowledge s 1", "deliver s/2", "acknowledge s 2"];
     check("s 1 2", "s/1 lost", &expected).await;
 }
 
 #[tokio::test]
-async fn who_may_not_see_it_any_more_is_not_told() {
+async fn a_subscriber_without_read_permission_gets_only_the_final_notification() {
     let scene = Scene { forbidden: BTreeSet::from([subscription("s")]), ..Scene::default() };
     let expected = ["end s PermissionDenied", "deliver s/2", "acknowledge s 3"];
     assert_eq!(scene.play("s 1 2", "").await, expected);
 }
 
 #[tokio::test]
-async fn a_subscription_is_given_up_when_its_head_is_too_old() {
+async fn a_subscription_ends_when_its_oldest_notification_is_too_old() {
     let scene = Scene { age: Duration::from_secs(25 * 3600), ..Scene::default() };
     let log = scene.play("s 1 2", "s/1 500 500 500 500 500 500").await;
     let given_up = ["end s GatewayTimeout", "acknowledge s 2", "deliver s/2", "acknowledge s 3"];
@@ -677,7 +677,7 @@ async fn a_subscription_is_given_up_when_its_head_is_too_old() {
 }
 
 #[tokio::test]
-async fn scl_base_learns_of_all_changes_by_one_message_without_an_edge() {
+async fn scl_base_receives_all_changes_in_one_message_without_an_edge() {
     let expected = ["tell applications 7 2", "acknowledge applications 2"];
     check("applications 1 2", "", &expected).await;
 }
@@ -714,7 +714,7 @@ async fn a_contact_inside_this_scl_is_notified_on_behalf_of_the_subscriber() {
 }
 
 #[tokio::test]
-async fn a_notify_inside_this_scl_is_sent_again_under_the_same_id() {
+async fn a_local_notification_is_retried_with_the_same_id() {
     let busy = [StatusCode::GatewayTimeout, StatusCode::ServiceUnavailable];
     let answers = BTreeMap::from([("/m2m/s/4".to_owned(), VecDeque::from(busy))]);
     let queues = outbox("s 4/ 5/", Some("/m2m/applications/na"));
@@ -755,22 +755,23 @@ fn instances(first: u64, last: u64) -> BTreeMap<Path, Vec<OutboxEntry>> {
     BTreeMap::from([(queue.clone(), (first..=last).map(entry).collect())])
 }
 
-/// The entries that a courier takes together depend on when it looks; no instance may be copied twice because of that.
+/// The batching of entries depends on when the dispatcher reads the queue, and must never cause an instance to be
+/// copied twice.
 #[tokio::test]
-async fn a_container_gets_each_instance_under_an_id_of_its_own_and_all_are_acknowledged_at_once() {
+async fn a_container_gets_each_instance_with_its_own_id_and_all_are_acknowledged_together() {
     let contact = "/m2m/containers/copy/contentInstances".to_owned();
     let answers = VecDeque::from([StatusCode::Ok, StatusCode::ServiceUnavailable]);
     let scene = Scene { inside: BTreeMap::from([(contact.clone(), answers)]), ..Scene::default() };
     let state = scene.deliver(instances(1, 3), "").await;
     let id = |sequence| delivery_id(&subscription("s"), 1, sequence);
     let state = state.lock();
-    assert_eq!(state.ids, [id(1), id(2), id(1), id(2), id(3)], "the first is answered from the reply table");
+    assert_eq!(state.ids, [id(1), id(2), id(1), id(2), id(3)], "the reply table deduplicates the first");
     let call = format!("Notify {contact} as /m2m/applications/na: STATUS_OK");
     assert_eq!(state.log.iter().filter(|line| **line == call).count(), 5);
     assert_eq!(state.log.last().map(String::as_str), Some("acknowledge s 3"));
 }
 
-/// Notifies of members in an aggregation whose receiver is `contact`.
+/// Returns member notifications in an aggregation whose receiver is `contact`.
 fn members(count: u64, contact: &str) -> BTreeMap<Path, Vec<OutboxEntry>> {
     let queue = subscription("s");
     let entry = |sequence| {
@@ -800,7 +801,7 @@ fn collecting(window: Duration) -> Scene {
 }
 
 #[tokio::test]
-async fn what_members_notify_is_collected_for_a_window_and_sent_together() {
+async fn member_notifications_are_collected_for_a_window_and_sent_together() {
     let window = Duration::from_millis(120);
     let begun = Instant::now();
     let state = collecting(window).deliver(members(5, "http://s/all"), "s/all 503").await;
@@ -815,11 +816,11 @@ async fn a_full_collection_does_not_wait() {
     let state = collecting(window).deliver(members(70, "http://s/all"), "").await;
     let log = state.lock().log.clone();
     assert_eq!(log, ["deliver s/all", "acknowledge s 64", "deliver s/all", "acknowledge s 70"]);
-    assert!(begun.elapsed() >= window, "what is left waits for its time");
+    assert!(begun.elapsed() >= window, "the remainder waits for the window");
 }
 
 #[tokio::test]
-async fn a_container_gets_each_collected_notify_under_an_id_of_its_own() {
+async fn a_container_gets_each_collected_notification_with_its_own_id() {
     let contact = "/m2m/containers/c/contentInstances";
     let state = collecting(Duration::ZERO).deliver(members(3, contact), "").await;
     let id = |sequence| delivery_id(&subscription("s"), 1, sequence);
@@ -835,7 +836,7 @@ async fn without_a_creator_nothing_is_written_inside_this_scl() {
     assert_eq!(log, ["acknowledge s 1"]);
 }
 
-/// An accepted request that waits to be carried out.
+/// Returns the entry of an accepted request that awaits execution.
 fn accepted(place: &Path, known: &DeferredRequest) -> OutboxEntry {
     let target = match &known.forwarding {
         Some(ForwardingTerms { target, .. }) => saf::outward(&format!("{target}/{}", place.name().unwrap())),
@@ -880,14 +881,14 @@ fn later(contact: Option<&str>, outcomes: &[StatusCode]) -> Scene {
 const CARRY_OUT: &str = "carry out Delete /containers/c as 7";
 
 #[tokio::test]
-async fn an_accepted_request_is_carried_out_without_an_edge_and_again_until_somebody_can_say() {
+async fn an_accepted_request_needs_no_edge_and_is_retried_until_its_outcome_is_known() {
     let unsure = [StatusCode::GatewayTimeout, StatusCode::GatewayTimeout, StatusCode::NotFound];
     let scene = Scene { slots: 0, ..later(None, &unsure) };
     assert_eq!(scene.play("", "").await, [CARRY_OUT, CARRY_OUT, CARRY_OUT, "answered 9001 NotFound"]);
 }
 
 #[tokio::test]
-async fn an_answer_goes_to_its_contact_until_that_takes_it_or_is_gone() {
+async fn a_response_is_resent_until_its_contact_accepts_it_or_is_gone() {
     for last in ["200", "410"] {
         let log = later(Some("http://dash/async"), &[]).play("", &format!("dash/async 404 - {last}")).await;
         let delivered = "deliver dash/async answer 9001";
@@ -900,7 +901,7 @@ async fn an_answer_goes_to_its_contact_until_that_takes_it_or_is_gone() {
 }
 
 #[tokio::test]
-async fn what_the_reply_table_may_have_forgotten_is_not_carried_out() {
+async fn a_request_too_old_for_the_reply_table_is_not_executed() {
     let scene = Scene { age: Duration::from_secs(600), ..later(None, &[]) };
     assert_eq!(scene.play("", "").await, ["answered 9001 RequestTimeout"]);
 }
@@ -921,7 +922,7 @@ fn stored(requests: &[(&str, &str, usize, i64)], outcomes: &[StatusCode]) -> Sce
 const HOUR_MS: i64 = 3_600_000;
 
 #[tokio::test]
-async fn what_is_stored_for_an_scl_goes_one_after_the_other_the_highest_category_first() {
+async fn stored_requests_are_forwarded_sequentially_with_the_highest_category_first() {
     let requests =
         [("a", "http://gw", 3, HOUR_MS), ("b", "http://gw", 3, HOUR_MS), ("c", "http://gw", 7, HOUR_MS)];
     let failing = [StatusCode::BadGateway, StatusCode::GatewayTimeout];
@@ -932,12 +933,12 @@ async fn what_is_stored_for_an_scl_goes_one_after_the_other_the_highest_category
 }
 
 #[tokio::test]
-async fn another_scl_does_not_wait_for_the_one_that_is_away() {
+async fn an_unreachable_scl_does_not_delay_another_scl() {
     let requests = [("a", "http://away", 3, 400), ("b", "http://here", 3, HOUR_MS)];
     let log = stored(&requests, &[StatusCode::NotAcceptable]).play("", "").await;
     let expected = ["forward http://away/a", "forward http://here/b", "answered b Ok", "force http://away/a"];
     assert_eq!(log[..4], expected);
-    assert_eq!(log[4], "answered a Ok", "at the deadline it goes whatever the policies say");
+    assert_eq!(log[4], "answered a Ok", "at the deadline it is sent regardless of the policies");
 }
 
 #[tokio::test]
@@ -957,7 +958,7 @@ async fn at_the_deadline_there_is_one_attempt_and_then_gateway_timeout() {
 }
 
 #[tokio::test]
-async fn what_is_overdue_does_not_wait_for_its_turn() {
+async fn an_overdue_request_does_not_wait_for_its_turn() {
     let requests = [("a", "http://gw", 7, 600), ("b", "http://gw", 0, 200)];
     let log = stored(&requests, &[StatusCode::NotAcceptable]).play("", "").await;
     let expected =
@@ -966,7 +967,7 @@ async fn what_is_overdue_does_not_wait_for_its_turn() {
 }
 
 #[tokio::test]
-async fn after_a_delivery_the_subscriptions_own_pause_is_kept() {
+async fn the_minimum_time_between_notifications_is_respected() {
     let pause = Duration::from_millis(80);
     let begun = Instant::now();
     Scene { pause, ..Scene::default() }.play("s 1 2 3", "").await;
@@ -1015,17 +1016,17 @@ async fn jobs_go_to_the_edge_with_the_largest_share_of_free_slots() {
     }
 }
 
-/// An ability that this release does not know.
+/// A capability that this release does not know.
 const LATER_ABILITY: i32 = 1_000;
 
 #[tokio::test]
-async fn a_job_goes_to_an_edge_that_has_the_ability_for_it() {
+async fn a_job_goes_to_an_edge_with_the_required_capability() {
     let devices = EdgeAbility::ManagedDevices;
     let positions = EdgeAbility::Positions;
     let edge = |name: &str| EgressReady { edge: name.to_owned(), slots: 1, ..EgressReady::default() };
     for (ready, can) in [
         (edge("none"), vec![]),
-        // An edge of an earlier release tells its abilities by booleans only, one of a later release maybe no longer.
+        // Edges of earlier releases report capabilities only as booleans, which later releases may omit.
         (EgressReady { manages_devices: true, ..edge("earlier") }, vec![devices]),
         (EgressReady { knows_positions: true, ..edge("earlier") }, vec![positions]),
         (EgressReady { abilities: vec![devices.into()], ..edge("later") }, vec![devices]),
@@ -1052,7 +1053,7 @@ async fn a_job_goes_to_an_edge_that_has_the_ability_for_it() {
 }
 
 #[test]
-fn a_result_counts_by_its_outcome_and_without_one_by_its_http_status() {
+fn a_result_is_classified_by_its_outcome_or_else_by_its_http_status() {
     let verdict = |outcome: i32, http_status| {
         let transport_error = "no answer".to_owned();
         let result = DeliveryResult { outcome, http_status, transport_error, ..DeliveryResult::default() };
@@ -1083,7 +1084,7 @@ fn a_result_counts_by_its_outcome_and_without_one_by_its_http_status() {
 }
 
 #[tokio::test]
-async fn what_may_wait_is_held_back_until_then_and_a_last_notify_is_not() {
+async fn delay_tolerance_holds_back_notifications_except_the_final_one() {
     let begun = Instant::now();
     let scene = Scene { tolerance: Some(200), ..Scene::default() };
     scene.play("s 1", "").await;
@@ -1093,7 +1094,7 @@ async fn what_may_wait_is_held_back_until_then_and_a_last_notify_is_not() {
     let expected = ["deliver s/1", "acknowledge s 1", "deliver s/2", "acknowledge s 2"];
     assert_eq!(scene.play("s 1 2!", "").await, expected);
 
-    // A notify that may wait is sent together with one that may not.
+    // A notification that may be delayed is sent together with one that may not.
     let scene = Scene {
         tolerance: Some(3_600_000),
         later: Some(("s 3!", Due { soon: false, by: Some(Timestamp(0)) })),
@@ -1104,7 +1105,7 @@ async fn what_may_wait_is_held_back_until_then_and_a_last_notify_is_not() {
 }
 
 #[tokio::test]
-async fn what_may_not_wait_so_long_does_not_wait_for_the_subscriptions_time() {
+async fn an_earlier_due_time_overrides_the_minimum_time_between_notifications() {
     let hour = Duration::from_secs(3600);
     let by = Due { soon: false, by: Some(Timestamp(200)) };
     let begun = Instant::now();

@@ -1,8 +1,9 @@
-//! The failed tries of a queue under the current leader.
+//! The failed delivery attempts of a queue under the current leader.
 //!
-//! A 401, 403 or 404 need not be the contact's own answer: proxies give it while the contact is started anew. It counts
-//! as a refusal only if nothing else was answered for [`Config::refused_give_up_after`](super::Config). That time begins
-//! with the first refusal in a row, not with the entry: a contact may have been off for hours before.
+//! A 401, 403 or 404 may not come from the contact itself, because proxies return these while the contact restarts. A
+//! rejection is final only if there was no other response for [`Config::refused_give_up_after`](super::Config). That
+//! period starts with the first of the consecutive rejections, not with the entry, because the contact may have been
+//! down for hours before.
 
 use std::time::Duration;
 use tokio::time::Instant;
@@ -12,7 +13,7 @@ use tokio::time::Instant;
 pub(super) struct Tries {
     /// Number of failures.
     pub(super) failed: u32,
-    /// Time of the first refusal, if the latest answers were all refusals.
+    /// Time of the first of the latest consecutive rejections. `None` if the last failure was not a rejection.
     refused_since: Option<Instant>,
 }
 
@@ -23,7 +24,7 @@ impl Tries {
         self.refused_since = is_refusal.then(|| self.refused_since.unwrap_or_else(Instant::now));
     }
 
-    /// Returns true if one more refusal is final after this time.
+    /// Returns true if rejections have lasted for `limit`, so that one more is final.
     pub(super) fn are_refused_for(&self, limit: Duration) -> bool {
         self.refused_since.map_or(Duration::ZERO, |since| since.elapsed()) >= limit
     }
@@ -34,7 +35,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn refusals_count_from_the_first_in_a_row() {
+    async fn the_rejection_period_starts_with_the_first_consecutive_rejection() {
         let minute = Duration::from_secs(60);
         let hour = Duration::from_secs(3600);
         let mut tries = Tries::default();

@@ -1,30 +1,30 @@
-//! Settings of the subtrees.
+//! Subtree settings.
 
 use banyan_model::{command::QueueLimits, validate::Policy};
 use std::time::Duration;
 
-/// Settings of the shards of a node.
+/// Settings for the shards of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Config {
-    /// Maximum number of requests in flight in one subtree; more are refused as busy, so that one noisy gateway cannot
-    /// starve the others. Default 512.
+    /// Maximum number of requests in flight in one subtree. Further requests are rejected as busy, so that one noisy
+    /// gateway cannot starve the others. Default 512.
     pub requests_max: usize,
-    /// Maximum number of requests in flight in one shard; one subtree may have as many of them as are free. Default
-    /// 4,096.
+    /// Maximum number of requests in flight in one shard. One subtree may hold as many of these slots as remain free.
+    /// Default 4,096.
     pub shard_requests_max: usize,
-    /// Time within which writes of a shard should complete; a slower shard is overloaded and admits fewer requests,
-    /// until its writes are in time again. Default 1 s.
+    /// Target latency for the writes of a shard. A slower shard counts as overloaded and admits fewer requests until
+    /// its writes meet the target again. Default 1 s.
     pub write_within: Duration,
-    /// Maximum number of subtrees of one shard that have an actor; a further one is refused as busy while all actors
-    /// have work. Default 4,096.
+    /// Maximum number of subtree actors in one shard. While all actors have work, requests to further subtrees are
+    /// rejected as busy. Default 4,096.
     pub subtrees_max: usize,
-    /// Time without requests after which an actor stops. Default 60 s.
+    /// Idle time after which an actor stops. Default 60 s.
     pub idle: Duration,
-    /// Maximum number of listings at once on this node; more are refused as busy. Default 16.
+    /// Maximum number of concurrent listings on this node. Further listings are rejected as busy. Default 16.
     pub listings_max: usize,
-    /// Maximum bytes of outbox entries returned at once. Default 1 MiB.
+    /// Maximum size in bytes of the outbox entries returned by one read. Default 1 MiB.
     pub outbox_bytes_max: usize,
-    /// The operator's limits for resources; `name_seed` is drawn for each request.
+    /// The operator's resource limits. `name_seed` is generated randomly for each request.
     pub policy: Policy,
 }
 
@@ -65,7 +65,7 @@ impl Default for Config {
 }
 
 impl Config {
-    /// Refuses invalid settings.
+    /// Validates the settings.
     ///
     /// # Errors
     /// Names the setting and its requirement.
@@ -89,7 +89,7 @@ impl Config {
         let Policy { expiration_min_ms: min, expiration_max_ms: max, expiration_default_ms: default, .. } =
             self.policy;
         if min < 0 || max < 0 || default < 0 {
-            return Err(ConfigError { setting: "policy", why: "no time may be below 0" });
+            return Err(ConfigError { setting: "policy", why: "expiration times must not be negative" });
         }
         if max != 0 && (min > max || default > max) {
             return Err(ConfigError {

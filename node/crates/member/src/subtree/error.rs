@@ -1,34 +1,34 @@
-//! Reasons why a shard gives no answer, grouped by what the caller should do next.
+//! Shard errors, grouped by what the caller should do next.
 
 use banyan_model::placement::NodeId;
 use banyan_raft::{NotLeader, ProposeError};
 use std::time::Duration;
 
-/// Pause after which a busy shard may be tried again.
+/// Delay after which a request to a busy shard may be retried.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
-/// Reason why a shard gave no answer. A refusal by the tree is an answer, not an error.
+/// Reason why a shard produced no response. A rejection by the tree is a response, not an error.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ShardError {
-    /// Nothing was changed. Ask the leader, or look for one.
+    /// Nothing was changed. Send the request to the leader, or find the leader first.
     #[error("not the leader")]
     NotLeader {
-        /// The leader, as known to this replica. If it is this node, it was elected and is not ready yet.
+        /// The leader, as known to this replica. If the leader is this node, it was elected but is not ready yet.
         leader: Option<NodeId>,
     },
-    /// Nothing was changed. Try again after a while.
+    /// Nothing was changed. Retry later.
     #[error("busy: {why}")]
     Busy {
-        /// Time after which to try again.
+        /// Delay before a retry.
         retry_after: Duration,
         /// The exhausted resource.
         why: &'static str,
     },
-    /// The change may or may not happen: only repeat it with the same request id.
+    /// The change may or may not be applied. Retry only with the same request id.
     #[error("outcome unknown: {0}")]
     OutcomeUnknown(&'static str),
-    /// The request triggered a defect of this program. Nothing was changed, and a retry would fail in the same way.
-    #[error("the request could not be handled")]
+    /// The request triggered a bug in the server. Nothing was changed, and a retry would fail in the same way.
+    #[error("internal error while handling the request")]
     Defect,
 }
 
@@ -55,19 +55,19 @@ impl From<NotLeader> for ShardError {
     }
 }
 
-/// Reason why the replica of a shard does not start.
+/// Reason why a shard's replica failed to start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// Its Raft group could not start.
-    #[error("the replica's group cannot start")]
+    /// The replica's Raft group could not start.
+    #[error("cannot start the replica's Raft group")]
     Raft(#[from] banyan_raft::StartError),
     /// The stored slots of the shard are unreadable.
-    #[error("the slots of the shard are not readable: {0}")]
+    #[error("cannot read the shard's slots: {0}")]
     Territory(String),
     /// [`super::Shards::stop`] was called.
     #[error("the shards of this node are stopping")]
     Stopping,
-    /// Its actor could not be started.
-    #[error("the shard's actor cannot start: {0}")]
+    /// The shard's actor could not be started.
+    #[error("cannot start the shard's actor: {0}")]
     Actor(String),
 }

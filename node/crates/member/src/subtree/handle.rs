@@ -47,12 +47,12 @@ pub(super) struct Inner {
     pub(super) signals: Arc<Signals>,
     pub(super) rights: Arc<dyn Rights>,
     pub(super) subtrees: Registry,
-    /// These two are shared by all shards of the node.
+    /// `listings` and `metrics` are shared by all shards of the node.
     pub(super) listings: Arc<Semaphore>,
     pub(super) metrics: Arc<Metrics>,
     /// Set when this replica cannot read its own state.
     pub(super) failed: OnceLock<()>,
-    /// True once this node has given the replica up.
+    /// True once this node has released the replica.
     pub(super) released: watch::Sender<bool>,
 }
 
@@ -67,11 +67,11 @@ impl ShardHandle {
         &self.inner.group
     }
 
-    /// Resolves when this node has given the replica up. It may get another replica of the same shard later.
+    /// Resolves when this node has released the replica. The node may get another replica of the same shard later.
     pub fn released(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut released = self.inner.released.subscribe();
         async move {
-            // Nobody can give up a replica that no longer exists.
+            // An error means that the replica was dropped, which counts as released.
             let _ = released.wait_for(|released| *released).await;
         }
     }
@@ -86,30 +86,30 @@ impl ShardHandle {
         &self.inner.scl
     }
 
-    /// Returns true if the shard has all slots up to `last`. Otherwise a part of its slots has moved to another shard,
-    /// and an answer about the whole shard would be incomplete.
+    /// Returns true if the shard owns all slots up to `last`. Otherwise some of its slots have moved to another shard,
+    /// and a response about the whole shard would be incomplete.
     pub fn reaches(&self, last: Slot) -> bool {
         let now = self.inner.owned_slots.now();
         last <= now.last && now.closed_since.is_none() && !self.inner.owned_slots.is_closed(last)
     }
 
-    /// Returns the shard that accepted the asynchronous request with this number at a place.
+    /// Returns the shard that accepted the asynchronous request with this number at `place`.
     pub fn accepted_by(&self, place: &Path, number: u64) -> ShardId {
         self.inner.owned_slots.now().acceptor(self.id(), place.slot(), number)
     }
 
-    /// Returns the number of writes that this replica has answered since it started, and their total duration, measured
-    /// from arrival.
+    /// Returns the number of writes that this replica has completed since it started, and their total duration,
+    /// measured from arrival.
     pub fn answered(&self) -> (u64, Duration) {
         self.inner.subtrees.writes()
     }
 
-    /// Passes a write to its subtree. Does not wait; the answer may be called before this returns.
+    /// Passes a write to its subtree without waiting. The response callback may run before this method returns.
     pub fn write(&self, write: Write) {
         self.inner.subtrees.send(&self.inner, Job::new(&self.inner, write));
     }
 
-    /// Applies an operation of the leader itself. The operation must be idempotent by its content, because it has no
+    /// Applies an operation that originates from the leader itself. The operation must be idempotent, because it has no
     /// request id.
     ///
     /// # Errors
@@ -118,7 +118,7 @@ impl ShardHandle {
         self.operate_as(RequestId::default(), operation).await
     }
 
-    /// Like [`ShardHandle::operate`], with a request id: a repetition gets the answer of the first time.
+    /// Like [`ShardHandle::operate`], but with a request id, so that a retry gets the original response.
     ///
     /// # Errors
     /// [`ShardError`].
@@ -130,7 +130,7 @@ impl ShardHandle {
         self.apply(id, Entity(self.inner.scl.base.clone()), operation).await
     }
 
-    /// Applies an operation in the name of a requestingEntity.
+    /// Applies an operation on behalf of a requestingEntity.
     ///
     /// # Errors
     /// [`ShardError`].
@@ -152,13 +152,13 @@ impl ShardHandle {
         let command = Command { id, at: self.inner.signals.stamp(), entity, operation, hops: 0, trace: None };
         let reply = self.propose(convert::command_to_bytes(&command)).await?;
         convert::response_from_bytes(reply)
-            .map_err(|_| ShardError::OutcomeUnknown("the reply cannot be read"))
+            .map_err(|_| ShardError::OutcomeUnknown("cannot decode the response"))
     }
 
     pub(super) async fn propose(&self, command: Bytes) -> Result<Bytes, ShardError> {
         let (answer, answered) = oneshot::channel();
         self.inner.group.propose(command, move |outcome| {
-            // The caller may have gone.
+            // The caller may have stopped waiting.
             let _ = answer.send(outcome);
         });
         match answered.await {
@@ -177,7 +177,7 @@ pub(super) fn outcome_of(outcome: Result<Bytes, ProposeError>) -> Result<Bytes, 
 }
 
 impl Inner {
-    /// See [`Operation::naming_members`]; older replicas get the operation as it is.
+    /// See [`Operation::naming_members`]. Older replicas get the operation unchanged.
     pub(crate) fn with_members_named(&self, operation: Operation) -> Operation {
         if operation.stores_instances() || !self.group.uses(Feature::OneM2m) {
             operation
@@ -186,7 +186,7 @@ impl Inner {
         }
     }
 
-    /// Returns `Ok` if this replica leads and its state includes everything that was acknowledged.
+    /// Returns `Ok` if this replica is the leader and its state includes all acknowledged writes.
     pub(super) fn may_serve(&self) -> Result<(), ShardError> {
         if self.failed.get().is_some() || self.owned_slots.now().closed_since.is_some() {
             return Err(ShardError::NotLeader { leader: None });
@@ -208,14 +208,14 @@ impl Inner {
         self.owns_slot(path.slot())
     }
 
-    /// Records that this replica cannot read its own state: it stops answering, and another one must lead.
+    /// Records that this replica cannot read its own state, and stops it so that another replica takes over.
     pub(super) fn fail(&self, error: &ViewError) -> ShardError {
         if self.failed.set(()).is_ok() {
             let group = self.shard.id.0;
             tracing::error!(
                 shard = group,
                 error = error as &dyn std::error::Error,
-                "state cannot be read: replica stops"
+                "cannot read the shard's state, stopping the replica"
             );
             let groups = self.groups.clone();
             crate::task::spawn(async move { groups.stop(GroupId(group)).await });

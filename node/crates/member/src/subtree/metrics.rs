@@ -1,32 +1,32 @@
-//! Metrics of all shards of a node together.
+//! Metrics aggregated over all shards of a node.
 
 use banyan_metrics::{Histogram, counters};
 
 /// Counts and durations since the node started.
 #[derive(Debug)]
 pub struct Metrics {
-    /// Duration of writes, from their arrival at this node to their answer.
+    /// Duration of writes, from their arrival at this node to their response.
     pub writes: Histogram,
-    /// The part of it that was spent on replicating the entry to a majority and applying it.
+    /// The part of the write duration spent replicating the entry to a quorum and applying it.
     pub commits: Histogram,
     /// Duration of reads.
     pub reads: Histogram,
-    /// Requests refused for lack of capacity.
+    /// Requests rejected for lack of capacity.
     pub refused: RefusalCounters,
 }
 
 counters! {
-    /// Requests refused because there were too many, by the setting that limits them.
+    /// Requests rejected because of overload, by the setting that limits them.
     pub struct RefusalCounters {
-        /// Too many requests in one subtree, or more than its share of the shard's.
+        /// Requests beyond a subtree's limit, or beyond its share of the shard's limit.
         of_subtree = "subtree.requests_max",
         /// Requests to a shard whose writes take too long.
         of_shard = "subtree.write_within_ms",
-        /// Requests to further subtrees.
+        /// Requests to a subtree beyond the limit on active subtrees.
         subtrees = "subtree.subtrees_max",
-        /// Listings.
+        /// Listings beyond the concurrency limit.
         listings = "subtree.listings_max",
-        /// Entries for a log that has too many in flight.
+        /// Proposals to a log that has too many in flight.
         proposals = "raft.proposals_in_flight_max",
         /// Requests whose deadline passed before they were started.
         late = "request_timeout_ms",

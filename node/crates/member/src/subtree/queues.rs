@@ -1,5 +1,5 @@
-//! Queues of a shard, which the tasks of its leader work off: notifies, asynchronous requests, messages in channels, commands for
-//! managed devices, and expiry times.
+//! The queues of a shard, which its leader's tasks process: notifications, asynchronous requests, channel messages,
+//! commands for managed devices, and expiry times.
 
 pub(super) mod channel;
 pub(super) mod commands;

@@ -1,5 +1,5 @@
-//! Requests to a shard that this node leads. Writes pass the actor of their subtree and enter the log; reads use a view of the
-//! state on the caller's thread.
+//! Requests to a shard that this node leads. Writes pass through their subtree's actor and enter the log; reads use a
+//! view of the state on the caller's thread.
 
 pub(super) mod authorise;
 mod onem2m;

@@ -1,5 +1,5 @@
-//! Access rights in other shards and SCLs, and the groups and SCLs that hold them: the interface through which subtrees
-//! fetch them.
+//! The interface through which subtrees fetch accessRights from other shards and SCLs, and the groups and SCLs that
+//! hold the permissions.
 
 use banyan_model::{Path, Representation, Scl, access::HolderLookup};
 use std::{fmt, future::Future, pin::Pin, sync::Arc, time::Instant};
@@ -18,7 +18,7 @@ pub enum Source {
     Overlapping(String),
     /// All registered SCLs, in the same form.
     Registered,
-    /// The entry of an SCL in the index of links, which is made by asking for it.
+    /// An SCL's entry in the link index. Fetching the entry creates it.
     LinkEntry {
         /// The `link`.
         link: String,
@@ -28,7 +28,7 @@ pub enum Source {
 }
 
 impl Source {
-    /// Returns the source that answers a query of a decision.
+    /// Returns the source for a permission holder lookup.
     pub fn asked(scl: &Scl, asked: HolderLookup<'_>) -> Source {
         match asked {
             HolderLookup::At(uri) => Source::of(scl, uri),
@@ -50,24 +50,25 @@ impl fmt::Display for Source {
         match self {
             Source::Here(path) => path.fmt(f),
             Source::Elsewhere(uri) => uri.fmt(f),
-            Source::Linked(link) => write!(f, "the SCL of {link}"),
+            Source::Linked(link) => write!(f, "the SCL with link {link}"),
             Source::Overlapping(uri) => write!(f, "the SCLs above or below {uri}"),
             Source::Registered => f.write_str("the registered SCLs"),
-            Source::LinkEntry { link, .. } => write!(f, "the entry of {link}"),
+            Source::LinkEntry { link, .. } => write!(f, "the link index entry for {link}"),
         }
     }
 }
 
-/// A remote resource, valid until the lease ends.
+/// A copy of a remote resource, valid until the lease expires.
 #[derive(Debug, Clone)]
 pub struct Lease {
     /// `None` if the resource does not exist.
     pub representation: Option<Arc<Representation>>,
     /// Time of the query to the owner.
     pub asked: Instant,
-    /// End of the lease, counted from `asked`: a revocation takes effect everywhere within the lease.
+    /// Expiry of the lease, counted from `asked`, so that a revocation takes effect everywhere within the lease
+    /// duration.
     pub until: Instant,
-    /// True if another SCL did not answer by itself: then nothing is known about the resource.
+    /// True if the remote SCL itself did not respond, so nothing is known about the resource.
     pub is_unsure: bool,
 }
 
@@ -78,9 +79,9 @@ impl Lease {
     }
 }
 
-/// The owner of a right did not answer. The request can neither be allowed nor answered as not found.
+/// The owner of an accessRight did not respond. The request can be neither allowed nor rejected as not found.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("the owner of {of} does not answer: {why}")]
+#[error("no response from the owner of {of}: {why}")]
 pub struct RightsError {
     /// The missing source.
     pub of: Source,
@@ -88,7 +89,7 @@ pub struct RightsError {
     pub why: String,
 }
 
-/// A running query to the owner of a right.
+/// An in-flight query to the owner of an accessRight.
 pub type LeaseFuture = Pin<Box<dyn Future<Output = Result<Lease, RightsError>> + Send>>;
 
 /// Fetches accessRights, their holders and root collections from their owners.
@@ -99,9 +100,9 @@ pub trait Rights: Send + Sync + 'static {
     /// Queries the owner. The returned lease may have expired already.
     fn fetch(&self, source: &Source) -> LeaseFuture;
 
-    /// Forgets a right, because it has changed on this node.
+    /// Invalidates a cached accessRight that has changed on this node.
     fn changed(&self, path: &Path);
 
-    /// Returns a stream of changed rights, each sent after it was forgotten.
+    /// Returns a stream of changed accessRights. Each is sent after it was invalidated.
     fn changes(&self) -> broadcast::Receiver<Path>;
 }

@@ -16,7 +16,7 @@ pub(super) enum Message {
 
 pub(super) struct State {
     shard: Arc<Inner>,
-    /// Task that informs the actor about leadership and time.
+    /// Task that sends leadership changes and sweep ticks to the actor.
     follower: AbortHandle,
     /// The expiry timer, which runs while this replica leads, with its term.
     expiry: Option<(u64, AbortHandle)>,
@@ -35,7 +35,7 @@ impl State {
             return;
         }
         self.end();
-        tracing::info!(shard = self.shard.shard.id.0, term, "leads");
+        tracing::info!(shard = self.shard.shard.id.0, term, "became leader of the shard");
         // Everything that was proposed before has been applied, or never will be.
         self.shard.owned_slots.open();
         self.shard.signals.lead();
@@ -46,7 +46,7 @@ impl State {
 
     fn end(&mut self) {
         if let Some((term, expiry)) = self.expiry.take() {
-            tracing::info!(shard = self.shard.shard.id.0, term, "leads no longer");
+            tracing::info!(shard = self.shard.shard.id.0, term, "no longer leader of the shard");
             expiry.abort();
         }
         self.shard.subtrees.close();
@@ -80,7 +80,7 @@ impl Actor for ShardActor {
             Message::Sweep => {
                 state.shard.subtrees.sweep(&state.shard);
                 if state.shard.group.leader().is_none() {
-                    // Cut off from the others, which may have another leader.
+                    // This node is partitioned from the others, which may have elected another leader.
                     state.shard.signals.observers().release();
                 }
             }
@@ -88,7 +88,7 @@ impl Actor for ShardActor {
         Ok(())
     }
 
-    /// The default would stop this actor, and with it every subtree, because one of them failed.
+    /// Overrides the default, which would stop this actor, and with it every subtree, when one subtree's actor fails.
     async fn handle_supervisor_evt(
         &self,
         _: ActorRef<Message>,
@@ -99,7 +99,7 @@ impl Actor for ShardActor {
             tracing::error!(
                 shard = state.shard.shard.id.0,
                 error = &*error as &dyn std::error::Error,
-                "a subtree's actor broke and is started again"
+                "subtree actor failed, restarting it"
             );
             state.shard.subtrees.broken(&state.shard, who.get_id());
         }

@@ -38,7 +38,7 @@ use tokio::{
     task::{JoinError, JoinSet},
 };
 
-/// Interval of checks for newly started shards.
+/// Polling interval for newly started shards.
 const LOOK: Duration = Duration::from_millis(200);
 
 /// All shards of this node; cheap to clone.
@@ -61,7 +61,7 @@ struct Node {
     listings: Arc<Semaphore>,
     metrics: Arc<Metrics>,
     shards: RwLock<BTreeMap<ShardId, ShardHandle>>,
-    /// Notified when a shard on this node has released slots, or got some.
+    /// Notified when a shard on this node has lost or gained slots.
     parted: Arc<watch::Sender<u64>>,
     supervisor: OnceCell<ActorRef<supervisor::Message>>,
     stopping: AtomicBool,
@@ -87,8 +87,8 @@ impl Shards {
         }
     }
 
-    /// Opens this node's replica of a shard, and starts its actor. It serves no requests until its group has a leader.
-    /// If the replica existed before, `shard` has the slots with which it was founded.
+    /// Opens this node's replica of a shard and starts its actor. The replica serves no requests until its group has a
+    /// leader. For an existing replica, `shard` has the slots with which it was initialized.
     ///
     /// # Errors
     /// [`StartError`].
@@ -146,21 +146,21 @@ impl Shards {
         if let Some(supervisor) = self.node.supervisor.get()
             && let Err(error) = ractor::call!(supervisor, |reply| supervisor::Message::Stop(shard.id, reply))
         {
-            tracing::warn!(shard = shard.id.0, %error, "a shard's actor does not end");
+            tracing::warn!(shard = shard.id.0, %error, "cannot stop a shard actor");
         }
-        // If the slots are unreadable, remove those that the directory lists.
+        // If the slots are unreadable, remove those listed in the cluster metadata.
         let territory = territory.unwrap_or_else(|error| {
             tracing::warn!(
                 shard = shard.id.0,
                 error = &error as &dyn Error,
-                "the slots of a replica are unknown"
+                "cannot read the slots of a replica"
             );
             Territory::founded(shard)
         });
         view::ranges(shard.id, &territory)
     }
 
-    /// Returns the key ranges of the records of a shard that are under none of its slots.
+    /// Returns the key ranges of a shard's own records, which belong to none of its slots.
     pub fn own_records(&self, id: ShardId) -> Vec<KeyRange> {
         vec![view::of_group(id)]
     }
@@ -172,8 +172,8 @@ impl Shards {
         shards.values().any(|other| other.id() != shard.id && other.inner.owned_slots.now().overlaps(shard))
     }
 
-    /// Returns the octets of a shard, and their distribution over its slots. Reads the whole shard, in limited parts;
-    /// blocks for as long as that takes.
+    /// Returns the size of a shard in bytes, and its distribution over the slots. Blocks while it reads the whole shard
+    /// in bounded chunks.
     ///
     /// # Errors
     /// [`ShardError`] if this node does not have the shard, or cannot read it.
@@ -189,7 +189,7 @@ impl Shards {
         Some(self.get(id)?.inner.owned_slots.writes())
     }
 
-    /// Changes when a shard on this node has released slots, or got some.
+    /// Returns a receiver that changes when a shard on this node has lost or gained slots.
     pub fn parted(&self) -> watch::Receiver<u64> {
         self.node.parted.subscribe()
     }
@@ -219,8 +219,8 @@ impl Shards {
         self.node.shards.read().values().cloned().collect()
     }
 
-    /// Confirms that this node leads these shards, and lets them sleep. The returned handles serve one request: they list,
-    /// discover and find routes without a lease.
+    /// Confirms that this node leads these shards, without waking them. The returned handles are valid for one request,
+    /// and can list, discover and find routes without a lease.
     pub(crate) async fn confirmed(
         &self,
         shards: Vec<ShardHandle>,
@@ -241,8 +241,8 @@ impl Shards {
         self.node.shards.read().values().find(|shard| shard.inner.owns_slot(slot)).cloned()
     }
 
-    /// Runs a task for every shard that starts on this node, until it ends by itself. When `stopping` becomes true, no further
-    /// ones start, and this waits for the others.
+    /// Runs a task to completion for every shard that starts on this node. When `stopping` becomes true, starts no new
+    /// tasks and waits for the running ones.
     pub(crate) async fn run_each<T: Future<Output = ()> + Send + 'static>(
         &self,
         mut stopping: watch::Receiver<bool>,
@@ -278,7 +278,7 @@ impl Shards {
         while tasks.join_next().await.is_some() {}
     }
 
-    /// Stops all actors, answers the messages that wait in them, and releases the replicas. The Raft groups keep
+    /// Stops all actors, fails the requests in their mailboxes, and releases the replicas. The Raft groups keep
     /// running; stop them next.
     pub async fn stop(&self) {
         self.node.stopping.store(true, Ordering::Release);
@@ -286,7 +286,7 @@ impl Shards {
             // First the shards, which close their subtrees, then the root.
             supervisor.get_cell().stop_children_and_wait(None, Some(STOP_MAX)).await;
             if let Err(error) = supervisor.get_cell().stop_and_wait(None, Some(STOP_MAX)).await {
-                tracing::warn!(%error, "the root actor does not end");
+                tracing::warn!(%error, "cannot stop the root actor");
             }
         }
         self.node.shards.write().clear();

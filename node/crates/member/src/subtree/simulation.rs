@@ -56,7 +56,7 @@ impl SimulatedReplica {
         self.replica.clone()
     }
 
-    /// Returns the resource at a path, as a read finds it.
+    /// Returns the resource at a path, as a read would see it.
     ///
     /// # Errors
     /// The state is unreadable.
@@ -67,7 +67,7 @@ impl SimulatedReplica {
     }
 }
 
-/// There are no other shards that could have rights.
+/// A stub for a simulation without other shards, and so without remote accessRights.
 struct NoRights;
 
 impl Rights for NoRights {
@@ -76,7 +76,7 @@ impl Rights for NoRights {
     }
 
     fn fetch(&self, source: &Source) -> LeaseFuture {
-        let error = RightsError { of: source.clone(), why: "there is nobody else".to_owned() };
+        let error = RightsError { of: source.clone(), why: "the simulation has no other shards".to_owned() };
         Box::pin(std::future::ready(Err(error)))
     }
 

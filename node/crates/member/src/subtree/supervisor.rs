@@ -8,7 +8,7 @@ use banyan_model::placement::ShardId;
 use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort, SupervisionEvent};
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
-/// Time limit for stopping an actor, which happens between two messages that never wait.
+/// Timeout for stopping an actor. An actor stops between two messages, and its handlers never wait.
 pub(super) const STOP_MAX: Duration = Duration::from_secs(5);
 
 pub(super) struct Supervisor;
@@ -39,12 +39,12 @@ impl Actor for Supervisor {
         message: Message,
         state: &mut State,
     ) -> Result<(), ActorProcessingErr> {
-        // The caller may have gone.
+        // The caller may have stopped waiting.
         match message {
             Message::Start(shard, reply) => drop(reply.send(start(&myself, shard, state).await)),
             Message::Stop(shard, reply) => {
                 if let Some((actor, _)) = state.shards.remove(&shard) {
-                    // Messages in the mailboxes of subtrees are answered as they are dropped.
+                    // Requests in the subtrees' mailboxes get an error response when they are dropped.
                     actor.stop_and_wait(None, Some(STOP_MAX)).await?;
                 }
                 let _ = reply.send(());
@@ -53,7 +53,7 @@ impl Actor for Supervisor {
         Ok(())
     }
 
-    /// The default would stop the root, and with it every shard, because one of their actors failed.
+    /// Overrides the default, which would stop the root actor, and with it every shard, when one shard's actor fails.
     async fn handle_supervisor_evt(
         &self,
         myself: ActorRef<Message>,
@@ -67,10 +67,10 @@ impl Actor for Supervisor {
         tracing::error!(
             shard = shard.shard.id.0,
             error = &*error as &dyn std::error::Error,
-            "a shard's actor broke and is started again"
+            "shard actor failed, restarting it"
         );
         if let Err(error) = start(&myself, shard.clone(), state).await {
-            tracing::error!(shard = shard.shard.id.0, error, "a shard's actor does not start again");
+            tracing::error!(shard = shard.shard.id.0, error, "cannot restart a shard actor");
         }
         Ok(())
     }

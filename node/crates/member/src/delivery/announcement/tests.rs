@@ -1,4 +1,4 @@
-//! A courier over a tree in memory, and SCLs with prepared responses.
+//! Tests of a dispatcher with an in-memory tree and mock SCLs.
 
 #![allow(clippy::unwrap_used)]
 
@@ -48,7 +48,7 @@ struct Shard {
     asked: Mutex<Vec<String>>,
     /// Responses to the next requests to an SCL; 200 once the list is empty.
     answers: Mutex<HashMap<String, VecDeque<StatusCode>>>,
-    /// Number of requests that a proxy answers with 404 before the SCLs can be reached.
+    /// Number of requests to which a proxy responds with 404 before the SCLs become reachable.
     proxied: Mutex<usize>,
     told: Mutex<Vec<Path>>,
 }
@@ -128,7 +128,7 @@ impl Source for Shard {
         LeaderState::Ready
     }
 
-    /// Only queues of announcements; these tests deliver nothing else.
+    /// Returns only announcement queues; these tests deliver nothing else.
     fn take_queues(&self) -> Vec<(Path, Due)> {
         let mut told = std::mem::take(&mut *self.told.lock());
         told.retain(|queue| queue.root_collection().is_none());
@@ -211,7 +211,7 @@ impl Source for Shard {
     ) -> ResponsePrimitive {
         let entity = request.requesting_entity.0.trim_start_matches("http://").to_owned();
         self.asked.lock().push(format!("{:?} {uri} by {entity}", request.method));
-        // An SCL takes a moment to answer; the courier looks at other queues meanwhile.
+        // Simulates the SCL's latency, during which the dispatcher processes other queues.
         tokio::time::sleep(Duration::from_millis(2)).await;
         let left = self.proxied.lock().checked_sub(1);
         if let Some(left) = left {
@@ -278,7 +278,7 @@ fn delete() -> Operation {
     Operation::Delete { path: original(), conditions: Conditions::default() }
 }
 
-/// Runs a courier until no queue waits, and returns the requests, sorted, because SCLs are addressed concurrently.
+/// Runs a dispatcher until the queue is empty. Returns the requests sorted, because SCLs are contacted concurrently.
 async fn settle(shard: &Arc<Shard>, config: Config) -> (Vec<String>, Arc<CourierContext>) {
     let config =
         Config { retry_min: Duration::from_millis(5), retry_max: Duration::from_millis(20), ..config };
@@ -304,7 +304,7 @@ const FOUND: &str =
     "Retrieve http://gw1/base/scls/nscl/containers/cAnnc by nscl.example.org/m2m/applications/a";
 
 #[tokio::test]
-async fn a_wish_is_carried_out_at_every_scl_and_undone() {
+async fn an_announcement_is_created_and_deleted_on_every_target_scl() {
     let shard = Arc::new(Shard::new(Duration::ZERO, &[]));
     shard.apply(create(&["gw1", "gw2"]));
     let (asked, context) = settle(&shard, Config::default()).await;
@@ -317,7 +317,7 @@ async fn a_wish_is_carried_out_at_every_scl_and_undone() {
 }
 
 #[tokio::test]
-async fn a_failure_is_tried_again_and_holds_no_other_scl_up() {
+async fn a_failure_is_retried_without_delaying_other_scls() {
     let busy = [StatusCode::ServiceUnavailable, StatusCode::GatewayTimeout, StatusCode::BadGateway];
     let shard = Arc::new(Shard::new(Duration::ZERO, &[("gw1", &busy)]));
     shard.apply(create(&["gw1", "gw2"]));
@@ -327,7 +327,7 @@ async fn a_failure_is_tried_again_and_holds_no_other_scl_up() {
     assert_eq!(context.counters.all()[2], ("failed", 3));
 }
 
-/// A courier that tries nothing a second time during a test; the returned sender signals applied changes.
+/// Starts a dispatcher whose backoff is longer than any test. The first returned sender signals applied changes.
 fn courier_without_patience(
     shard: &Arc<Shard>,
 ) -> (watch::Sender<u32>, watch::Sender<bool>, super::super::Edges) {
@@ -351,7 +351,7 @@ async fn until_asked(shard: &Shard, request: &str) {
 }
 
 #[tokio::test]
-async fn a_newer_wish_does_not_wait_for_an_scl_that_is_away() {
+async fn a_new_target_does_not_wait_for_an_unreachable_scl() {
     let away = [StatusCode::BadGateway; 9];
     let shard = Arc::new(Shard::new(Duration::ZERO, &[("gw1", &away)]));
     shard.apply(create(&["gw1"]));
@@ -367,11 +367,11 @@ async fn a_newer_wish_does_not_wait_for_an_scl_that_is_away() {
 }
 
 #[tokio::test]
-async fn what_stands_below_an_application_follows_its_announcement_at_once() {
+async fn children_are_announced_immediately_after_their_application() {
     let shard = Arc::new(Shard::new(Duration::ZERO, &[]));
     let application = Path::parse("applications/a").unwrap();
     let child = application.child("containers").child("c");
-    // Both queues are processed at once, so the child finds that its parent's announcement does not exist yet.
+    // Both queues are processed concurrently, so the child finds that its parent is not announced yet.
     shard.apply(create_at(&application, ResourceType::Application, &["gw1"]));
     shard.apply(create_at(&child, ResourceType::Container, &["gw1"]));
     let (_ring, _stop, edges) = courier_without_patience(&shard);
@@ -381,7 +381,7 @@ async fn what_stands_below_an_application_follows_its_announcement_at_once() {
 }
 
 #[tokio::test]
-async fn who_refuses_leaves_the_list() {
+async fn an_scl_that_rejects_the_announcement_is_removed_from_the_list() {
     let shard = Arc::new(Shard::new(Duration::ZERO, &[("gw1", &[StatusCode::PermissionDenied])]));
     shard.apply(create(&["gw1", "gw2"]));
     let (asked, context) = settle(&shard, Config::default()).await;
@@ -391,7 +391,7 @@ async fn who_refuses_leaves_the_list() {
 }
 
 #[tokio::test]
-async fn a_proxy_that_says_404_ends_no_announcement() {
+async fn a_404_from_a_proxy_does_not_end_an_announcement() {
     let shard = Arc::new(Shard::new(Duration::ZERO, &[]));
     *shard.proxied.lock() = 2;
     shard.apply(create(&["gw1"]));
@@ -407,7 +407,7 @@ async fn a_proxy_that_says_404_ends_no_announcement() {
 }
 
 #[tokio::test]
-async fn a_404_that_stays_is_believed_at_last() {
+async fn a_persistent_404_eventually_counts_as_final() {
     let shard = Arc::new(Shard::new(Duration::ZERO, &[]));
     *shard.proxied.lock() = usize::MAX;
     shard.apply(create(&["gw1"]));
@@ -418,7 +418,7 @@ async fn a_404_that_stays_is_believed_at_last() {
 }
 
 #[tokio::test]
-async fn who_is_not_registered_any_more_is_not_asked_and_leaves_the_list() {
+async fn a_deregistered_scl_is_removed_from_the_list_without_a_request() {
     let shard = Arc::new(Shard::new(Duration::ZERO, &[]));
     shard.apply(create(&["gone", "gw1"]));
     let (asked, _) = settle(&shard, Config::default()).await;
@@ -427,7 +427,7 @@ async fn who_is_not_registered_any_more_is_not_asked_and_leaves_the_list() {
 }
 
 #[tokio::test]
-async fn what_never_succeeds_is_given_up_and_counted() {
+async fn an_announcement_that_keeps_failing_is_abandoned_and_counted() {
     let shard =
         Arc::new(Shard::new(Duration::from_secs(25 * 3600), &[("gw1", &[StatusCode::GatewayTimeout; 20])]));
     shard.apply(create(&["gw1"]));
@@ -438,7 +438,7 @@ async fn what_never_succeeds_is_given_up_and_counted() {
 }
 
 #[tokio::test]
-async fn an_operator_who_announces_does_so_in_the_name_of_this_scl() {
+async fn announce_all_uses_this_scl_as_the_requesting_entity() {
     let shard = Arc::new(Shard::new(Duration::ZERO, &[]));
     shard.apply(create(&["gw1"]));
     let config = Config {

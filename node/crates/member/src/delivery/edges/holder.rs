@@ -1,5 +1,5 @@
-//! Jobs for peers of CoAP, to which only one edge has the way. Nobody is told which one that is, so all are asked, and the one that
-//! had it is asked alone the next time.
+//! Jobs for CoAP peers, which only one edge (the holder) can reach. Nodes do not know the holder, so a job is offered
+//! to all edges. The next job for the same contact is offered first to the edge that succeeded.
 
 use super::Edges;
 use banyan_proto::{
@@ -10,8 +10,8 @@ use futures_util::future::join_all;
 use lru::LruCache;
 use std::{num::NonZeroUsize, time::Duration};
 
-/// Limit of contacts whose edge is remembered. Beyond it the least recently used one is forgotten.
-const HOLDERS_MAX: NonZeroUsize = NonZeroUsize::new(200_000).expect("it is not 0");
+/// Maximum number of contacts whose edge is cached. The least recently used contact is evicted first.
+const HOLDERS_MAX: NonZeroUsize = NonZeroUsize::new(200_000).expect("the constant is not zero");
 
 /// The edge that last reached each contact.
 pub(super) struct Holders(LruCache<String, u64>);
@@ -23,7 +23,7 @@ impl Default for Holders {
 }
 
 impl Edges {
-    /// Has the edge with the way to a job's contact carry it out. If there is none, any edge may try.
+    /// Runs a job on the edge that can reach its contact. If there is no such edge, any edge may try.
     pub(super) async fn deliver_by_holder(
         &self,
         job: &DeliveryJob,
@@ -48,7 +48,7 @@ impl Edges {
                 }
                 return Some(result);
             }
-            // The edge that is busy or silent may be the one.
+            // A busy or unresponsive edge may be the holder.
             if !is_complete {
                 return None;
             }
@@ -57,7 +57,8 @@ impl Edges {
         self.deliver_by_any(&job, limit).await
     }
 
-    /// Returns the results of one edge, or of all that can do a job; `None` for each that has no slot or does not answer.
+    /// Offers a job to one edge, or to all capable edges, and returns their results. A result is `None` if the edge has
+    /// no free slot or does not respond.
     async fn offer(
         &self,
         job: &DeliveryJob,

@@ -1,4 +1,4 @@
-//! A replica that this node gave up and got again.
+//! Tests of a replica that this node released and later received again.
 
 use crate::delivery::{Config, Delivery};
 use crate::request::tests::{ME, Node, PATIENCE, create_instance, request, until};
@@ -21,7 +21,7 @@ async fn notify(node: &Node) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_replica_that_returns_delivers_its_notifies() {
+async fn a_replica_that_returns_delivers_its_notifications() {
     let node = Node::leading(1, |_, _| {}).await;
     let nowhere = banyan_client::Config { nodes: vec!["127.0.0.1:9".to_owned()], ..Default::default() };
     let client = Client::new(nowhere).unwrap();
@@ -31,7 +31,7 @@ async fn a_replica_that_returns_delivers_its_notifies() {
     let delivering = tokio::spawn(async move { delivery.run(stopping).await });
     for _ in 0..2 {
         notify(&node).await;
-        let job = tokio::time::timeout(PATIENCE, jobs.next()).await.expect("a notify in time").unwrap();
+        let job = tokio::time::timeout(PATIENCE, jobs.next()).await.expect("a notification in time").unwrap();
         results.received(DeliveryResult { job: job.job, http_status: 200, ..DeliveryResult::default() });
 
         let shard = ShardMap::found(1, &[ME], 1).shards.remove(0);

@@ -1,4 +1,4 @@
-//! The moments at which subscriptions are checked, and the dependents of a right.
+//! Tests of when subscriptions are checked, and of an accessRight's dependent shards.
 
 use super::{List, State, subscription};
 use crate::delivery::{
@@ -19,7 +19,7 @@ use tokio::sync::{broadcast, watch};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-/// The checks of a shard with 150 subscriptions that the right `r` governs, of which two subscribers may read no longer.
+/// A shard with 150 subscriptions that the accessRight `r` governs. Two of the subscribers may no longer read.
 struct Scene {
     state: Arc<Mutex<State>>,
     list: List,
@@ -57,7 +57,7 @@ impl Scene {
         Scene { state, list, rights, subscriptions, leadership: watch::Sender::default() }
     }
 
-    /// Lets the checks run for this time after `trigger`, and returns the ended subscriptions.
+    /// Runs the checks for `time` after `trigger`, and returns the subscriptions that were ended.
     async fn ended(&self, every: Duration, time: Duration, trigger: impl FnOnce()) -> Vec<String> {
         let triggers = Triggers {
             rights: self.rights.subscribe(),
@@ -82,7 +82,7 @@ impl Scene {
 const BOTH: [&str; 2] = ["end s140 PermissionDenied", "end s3 PermissionDenied"];
 
 #[tokio::test(start_paused = true)]
-async fn a_changed_right_has_only_its_subscriptions_checked() {
+async fn a_changed_access_right_triggers_a_check_of_only_its_subscriptions() {
     let scene = Scene::new();
     let other = || drop(scene.rights.send(right("q")));
     assert!(scene.ended(Duration::ZERO, HOUR, other).await.is_empty());
@@ -110,12 +110,12 @@ async fn a_check_that_fails_is_repeated_soon() {
     scene.state.lock().failing_checks = 300;
     let ended = scene.ended(Duration::ZERO, Duration::from_secs(60), || scene.lead()).await;
     assert_eq!(ended, BOTH);
-    // Two rounds were in vain.
+    // Two rounds failed.
     assert_eq!(scene.state.lock().checked_pages, 3 * 3);
 }
 
 #[tokio::test(start_paused = true)]
-async fn regular_rounds_come_at_their_interval() {
+async fn periodic_rounds_run_at_their_interval() {
     let scene = Scene::new();
     scene.ended(HOUR, 10 * HOUR, || scene.lead()).await;
     let rounds = scene.state.lock().checked_pages / 3;
@@ -123,7 +123,7 @@ async fn regular_rounds_come_at_their_interval() {
 }
 
 #[tokio::test]
-async fn a_dependent_is_told_once_its_lease_has_ended() {
+async fn a_dependent_shard_is_informed_once_its_lease_has_expired() {
     let mut scene = Scene::new();
     let dependent = Dependent { resource: right("r"), right: right("r"), shard: ShardId(9) };
     let queue = dependent.queue();

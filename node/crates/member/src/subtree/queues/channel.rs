@@ -1,10 +1,10 @@
-//! Long polls that wait at the channels of this shard, and messages that were handed out and are not confirmed yet.
+//! Long polls that wait on this shard's channels, and messages that were delivered but not yet confirmed.
 //!
-//! All of this is in the leader's memory and is lost with the leadership: the poller turns to the next leader, which
-//! hands out unconfirmed messages again (delivery is at least once).
+//! This state is in the leader's memory and is lost with the leadership. The poller then moves to the next leader,
+//! which redelivers the unconfirmed messages (delivery is at least once).
 //!
-//! Invariants: the memory for a channel is freed with its last poll and last unconfirmed message; a waiting poll is
-//! woken by every change of its channel's queue, by the deletion of the channel and by the end of the leadership.
+//! Invariants: a channel's memory is freed with its last poll and last unconfirmed message; a waiting poll is woken by
+//! every change to its channel's queue, by the deletion of the channel, and by the loss of leadership.
 
 use crate::subtree::{
     ShardError, ShardHandle,
@@ -28,23 +28,24 @@ use std::{
 };
 use tokio::sync::{Notify, futures::Notified, oneshot};
 
-/// The channels of one shard that are polled.
+/// The polled channels of one shard.
 #[derive(Default)]
 pub(crate) struct Channels {
-    /// True while this replica leads. Cleared before the polls are released, so that no poll starts to wait afterwards.
+    /// True while this replica is the leader. Cleared before the polls are released, so that no poll starts waiting
+    /// afterwards.
     leading: AtomicBool,
     state: Mutex<State>,
-    /// Requests in a channel that wait for an answer, by their correlationID.
+    /// Channel requests that await a response, by correlationID.
     waiters: Mutex<HashMap<(Path, String), AnswerWaiter>>,
 }
 
-/// The latest waiter for an answer; the ticket distinguishes it from an earlier one.
+/// The latest waiter for a response. The ticket distinguishes it from earlier waiters.
 struct AnswerWaiter {
     ticket: u64,
     sender: oneshot::Sender<Struct>,
 }
 
-/// Waits for the answer to a request in a channel.
+/// Waits for the response to a request in a channel.
 pub struct PendingAnswer {
     channels: Arc<Channels>,
     key: (Path, String),
@@ -53,7 +54,7 @@ pub struct PendingAnswer {
 }
 
 impl PendingAnswer {
-    /// Returns the answer; `None` if this replica does not lead any more, or if a later waiter has replaced this one.
+    /// Returns the response, or `None` if this replica is no longer the leader or a later waiter has replaced this one.
     pub async fn answer(&mut self) -> Option<Struct> {
         (&mut self.receiver).await.ok()
     }
@@ -71,7 +72,7 @@ impl Drop for PendingAnswer {
 #[derive(Default)]
 struct State {
     channels: HashMap<Path, Channel>,
-    /// All unconfirmed messages, by the time at which they may be handed out again.
+    /// All unconfirmed messages, by the time at which they may be redelivered.
     unconfirmed: BTreeSet<(Instant, Path, u64)>,
 }
 
@@ -90,7 +91,7 @@ struct ChannelSignal {
     released: AtomicBool,
 }
 
-/// A poll that waits at a channel.
+/// A poll that waits on a channel.
 pub struct WaitingPoll {
     channels: Arc<Channels>,
     channel: Path,
@@ -103,7 +104,7 @@ impl WaitingPoll {
         self.bell.changed.notified()
     }
 
-    /// Returns true if this replica has stopped leading since.
+    /// Returns true if this replica has lost the leadership since the poll was registered.
     pub fn is_released(&self) -> bool {
         self.bell.released.load(Ordering::Acquire)
     }
@@ -124,7 +125,7 @@ impl Drop for WaitingPoll {
 }
 
 impl Channels {
-    /// Registers a poll; `None` if the maximum number is waiting.
+    /// Registers a poll. Returns `None` if `polls_max` polls are already waiting.
     fn wait(self: &Arc<Self>, path: &Path, polls_max: usize) -> Option<WaitingPoll> {
         let mut state = self.state.lock();
         if !self.leading.load(Ordering::Acquire) {
@@ -145,13 +146,13 @@ impl Channels {
         until.is_some_and(|until| *until > now)
     }
 
-    /// Returns the time at which the next unconfirmed message may be handed out again.
+    /// Returns the time at which the next unconfirmed message may be redelivered.
     fn next_back(&self, path: &Path) -> Option<Instant> {
         self.state.lock().channels.get(path)?.unconfirmed.values().min().copied()
     }
 
-    /// Hands out a message unless another poll has received it meanwhile. `alone`: only if no other message is
-    /// unconfirmed.
+    /// Assigns a message to a poll, unless another poll has received it in the meantime. If `alone` is set, succeeds
+    /// only if no other message is unconfirmed.
     fn hand_out(&self, path: &Path, sequence: u64, alone: bool, now: Instant, until: Instant) -> bool {
         let mut state = self.state.lock();
         state.take_back(now);
@@ -193,18 +194,18 @@ impl Channels {
         waiter.is_some_and(|waiter| waiter.sender.send(answer).is_ok())
     }
 
-    /// Allows polls to wait, because this replica leads.
+    /// Allows polls to wait. Called when this replica becomes the leader.
     pub(crate) fn lead(&self) {
         self.leading.store(true, Ordering::Release);
     }
 
-    /// Releases all polls, because this replica does not lead any more.
+    /// Releases all polls. Called when this replica loses the leadership.
     pub(crate) fn follow(&self) {
         self.leading.store(false, Ordering::Release);
         self.release();
     }
 
-    /// Releases everything that waits, so that clients look for the responsible shard again.
+    /// Releases all polls and waiters, so that clients look up the responsible shard again.
     pub(crate) fn release(&self) {
         self.waiters.lock().clear();
         let mut state = self.state.lock();
@@ -217,7 +218,7 @@ impl Channels {
 }
 
 impl State {
-    /// Forgets messages that were not confirmed in time, so that they can be handed out again.
+    /// Clears the assignment of messages that were not confirmed in time, so that they can be redelivered.
     fn take_back(&mut self, now: Instant) {
         while let Some((until, path, sequence)) = self.unconfirmed.first().cloned()
             && until <= now
@@ -239,28 +240,29 @@ impl State {
 
 /// Result of a poll.
 pub enum PollResult {
-    /// A response that needs no waiting: a refusal, or the response of a target that is not a poll.
+    /// An immediate response: an error, or the response for a target that is not a poll.
     Answer(Box<ResponsePrimitive>),
-    /// The next message, handed out to this poll.
+    /// The next message, assigned to this poll.
     Message(u64, QueuedMessage),
     /// There is no message now.
     Nothing {
-        /// Time at which another poll's message may be handed out again, unless it is confirmed.
+        /// Time at which another poll's message may be redelivered, unless it is confirmed first.
         again: Option<Instant>,
     },
 }
 
 impl ShardHandle {
-    /// Registers a poll at a channel. `None` if the maximum number is waiting.
+    /// Registers a poll on a channel. Returns `None` if `polls_max` polls are already waiting.
     pub fn wait_at(&self, channel: &Path, polls_max: usize) -> Option<WaitingPoll> {
         self.inner.signals.channels().wait(channel, polls_max)
     }
 
-    /// Looks for a message now. The poll owns the message until `until`. A notificationChannel keeps the order and
-    /// therefore hands out one message at a time; requests of a communicationChannel go to as many polls as there are.
+    /// Checks for a message without waiting for one. The poll owns the message until `until`. A notificationChannel
+    /// preserves order and therefore delivers one message at a time; a communicationChannel delivers its requests to
+    /// all polls concurrently.
     ///
     /// # Errors
-    /// [`ShardError`]; only the leader answers.
+    /// [`ShardError`], for example if this replica is not the leader.
     pub async fn look(
         &self,
         request: &RequestPrimitive,
@@ -311,17 +313,18 @@ impl ShardHandle {
         })
     }
 
-    /// Registers a waiter for the answer to a request in a channel.
+    /// Registers a waiter for the response to a request in a channel.
     pub fn wait_for_answer(&self, channel: &Path, correlation_id: String) -> PendingAnswer {
         self.inner.signals.channels().wait_for_answer(channel, correlation_id)
     }
 
-    /// Passes on the owner's answer to a request; returns true if a request waited for it.
+    /// Forwards the channel owner's response to a request. Returns true if the request was waiting for it.
     pub fn answer(&self, channel: &Path, correlation_id: &str, answer: Struct) -> bool {
         self.inner.signals.channels().answer(channel, correlation_id, answer)
     }
 
-    /// Records that the poller has this message and that the log has removed it: the next one may go out.
+    /// Records that the poller received this message and that it was removed through the log, so that the next message
+    /// can be delivered.
     pub fn confirmed(&self, channel: &Path, sequence: u64) {
         self.inner.signals.channels().confirmed(channel, sequence);
     }
@@ -331,7 +334,7 @@ impl ShardHandle {
 impl ShardHandle {
     /// Returns the number of messages in a channel.
     pub(crate) fn queued_at(&self, channel: &Path) -> u64 {
-        let state = self.inner.read(|view| channel::state(view, channel)).expect("the leader answers");
+        let state = self.inner.read(|view| channel::state(view, channel)).expect("this replica is the leader");
         state.map_or(0, |state| state.waiting)
     }
 }

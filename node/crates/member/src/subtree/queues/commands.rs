@@ -1,4 +1,4 @@
-//! Commands for managed devices, as the sessions with devices and the wake-up need them.
+//! Access to the commands for managed devices, for device sessions and for waking devices.
 
 use crate::subtree::{ShardError, ShardHandle, handle::Inner};
 use banyan_model::{
@@ -15,14 +15,14 @@ use banyan_model::{
 use std::{collections::BTreeSet, mem};
 use tokio::sync::watch;
 
-/// Maximum number of individually remembered commands; beyond it all commands are checked.
+/// Maximum number of individually tracked commands. Above this limit, all commands are checked.
 const COMMANDS_MAX: usize = 16_384;
 
-/// Commands that an applied entry has left to their devices.
+/// Commands that applied entries have queued for their devices.
 #[derive(Default)]
 pub(crate) struct WaitingCommands {
     paths: BTreeSet<Path>,
-    /// True if any command may wait.
+    /// True if any command may be pending.
     all: bool,
 }
 
@@ -51,20 +51,21 @@ pub enum PendingCommands {
 }
 
 impl ShardHandle {
-    /// Returns the tree's part of a session with the device that has this collection of management objects.
+    /// Returns the state in the tree that a session needs for the device that owns this collection of management
+    /// objects.
     ///
     /// # Errors
-    /// [`ShardError`]; only the leader answers.
+    /// [`ShardError`], for example if this replica is not the leader.
     pub fn device(&self, mgmt_objs: &Path) -> Result<DeviceState, ShardError> {
         let scl = &self.inner.scl;
         self.inner.read_at(mgmt_objs, |view| query::device(&Tree::new(view, scl), mgmt_objs))
     }
 
-    /// Returns the change that an authorised request causes in a managed device, or the refusal that the request would meet in
-    /// the tree.
+    /// Returns the change that an authorized request causes in a managed device, or the error with which the tree would
+    /// reject the request.
     ///
     /// # Errors
-    /// [`ShardError`]; only the leader answers.
+    /// [`ShardError`], for example if this replica is not the leader.
     pub fn parameter_changes(
         &self,
         request: &RequestPrimitive,
@@ -84,10 +85,10 @@ impl ShardHandle {
         })
     }
 
-    /// Returns the refusal that an authorised write would meet in the tree now.
+    /// Returns the error with which the tree would currently reject an authorized write.
     ///
     /// # Errors
-    /// [`ShardError`]; only the leader answers.
+    /// [`ShardError`], for example if this replica is not the leader.
     pub(crate) fn refusal_of(
         &self,
         request: &RequestPrimitive,
@@ -101,10 +102,10 @@ impl ShardHandle {
         })
     }
 
-    /// Returns true if a resource that is created in this collection has values that its managed device would not get.
+    /// Returns true if a resource created in this collection has values that would not be sent to its managed device.
     ///
     /// # Errors
-    /// [`ShardError`]; only the leader answers.
+    /// [`ShardError`], for example if this replica is not the leader.
     pub(crate) fn would_ignore_values(
         &self,
         collection: &Path,
@@ -114,25 +115,25 @@ impl ShardHandle {
         self.inner.read_at(collection, |view| Tree::new(view, scl).would_ignore_values(collection, new))
     }
 
-    /// Returns the resources of a managed device whose accessRightID repeats that of the device.
+    /// Returns the resources of a managed device that have a copy of the device's accessRightID.
     ///
     /// # Errors
-    /// [`ShardError`]; only the leader answers.
+    /// [`ShardError`], for example if this replica is not the leader.
     pub(crate) fn copies_of_device_right(&self, device: &Path) -> Result<Vec<Resource>, ShardError> {
         let scl = &self.inner.scl;
         self.inner.read_at(device, |view| Tree::new(view, scl).copies_of_device_right(device))
     }
 
-    /// Returns what a managed device has to do for an action; `None` if there is no such device.
+    /// Returns the work that a managed device must do for an action, or `None` if there is no such device.
     ///
     /// # Errors
-    /// [`ShardError`]; only the leader answers.
+    /// [`ShardError`], for example if this replica is not the leader.
     pub fn device_action(&self, action: &Path) -> Result<Option<DeviceAction>, ShardError> {
         let scl = &self.inner.scl;
         self.inner.read_at(action, |view| query::device_action(&Tree::new(view, scl), action))
     }
 
-    /// Writes the end of an action into the resource that reports it, unless that reports another one by now.
+    /// Writes an action's outcome to the resource that reports it, unless that resource now reports another action.
     ///
     /// # Errors
     /// [`ShardError`].
@@ -150,17 +151,17 @@ impl ShardHandle {
         self.operate(Operation::Update { path, representation, conditions }).await.map(drop)
     }
 
-    /// Has the device woken to which this management object or command belongs.
+    /// Requests a wake-up of the device that owns this management object or command.
     pub fn wake_device(&self, below: &Path) {
         self.inner.signals.command_waits(below.clone());
     }
 
-    /// Changes when a command may wait for its device; simultaneous changes are combined.
+    /// Returns a receiver that changes when a command may be pending for its device. Concurrent changes are coalesced.
     pub fn command_changes(&self) -> watch::Receiver<u64> {
         self.inner.signals.command_changes()
     }
 
-    /// Returns the commands signalled since the last call; after a new leadership, all.
+    /// Returns the commands signaled since the last call, or all commands after this replica has become the leader.
     pub fn take_commands(&self) -> PendingCommands {
         let WaitingCommands { paths, all } = mem::take(&mut *self.inner.signals.commands().lock());
         if all { PendingCommands::All } else { PendingCommands::Some(paths.into_iter().collect()) }
@@ -170,7 +171,7 @@ impl ShardHandle {
     /// wake the shard.
     ///
     /// # Errors
-    /// [`ShardError`]; only the leader answers.
+    /// [`ShardError`], for example if this replica is not the leader.
     pub fn resources_of(
         &self,
         resource_type: ResourceType,
@@ -183,7 +184,7 @@ impl ShardHandle {
     /// Returns the resources of this shard with a searchString, at most `max`. Does not wake the shard.
     ///
     /// # Errors
-    /// [`ShardError`]; only the leader answers.
+    /// [`ShardError`], for example if this replica is not the leader.
     pub fn found(&self, search_string: &str, max: usize) -> Result<Vec<Path>, ShardError> {
         Ok(self.indexed(Term::SearchString(search_string), None, max)?.0)
     }

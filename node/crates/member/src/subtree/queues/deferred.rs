@@ -14,31 +14,31 @@ impl ShardHandle {
     /// Returns the record of the request at `place`.
     ///
     /// # Errors
-    /// [`ShardError`]; only the leader answers.
+    /// [`ShardError`], for example if this replica is not the leader.
     pub fn deferred(&self, place: &Path) -> Result<Option<DeferredRequest>, ShardError> {
         self.inner.read_at(place, |view| deferred::find(view, place))
     }
 
-    /// Returns the first waiting request of a lane.
+    /// Returns the first pending request of a store-and-forward queue.
     ///
     /// # Errors
-    /// [`ShardError`]; only the leader answers.
+    /// [`ShardError`], for example if this replica is not the leader.
     pub fn first_in_lane(&self, place: &Path, target: &str) -> Result<Option<Path>, ShardError> {
         self.inner.read_at(place, |view| deferred::first_in_lane(view, place, target))
     }
 
-    /// Returns the amount of requests stored for other SCLs, by category. Does not wake the shard.
+    /// Returns the totals of the requests stored for other SCLs, by category. Does not wake the shard.
     ///
     /// # Errors
-    /// [`ShardError`]; only the leader answers.
+    /// [`ShardError`], for example if this replica is not the leader.
     pub fn stored(&self) -> Result<Vec<(Rcat, RequestTotals)>, ShardError> {
         self.inner.report(|view| deferred::stored(view))
     }
 
-    /// Adds these requests to `all`, by target SCL and requestingEntity.
+    /// Adds the requests stored for other SCLs to `all`, by target SCL and requestingEntity.
     ///
     /// # Errors
-    /// [`ShardError`]; only the leader answers.
+    /// [`ShardError`], for example if this replica is not the leader.
     pub fn waiting(&self, all: &mut BTreeMap<StoredBacklogKey, StoredBacklog>) -> Result<(), ShardError> {
         if self.stored()?.iter().all(|(_, kept)| kept.entries == 0) {
             return Ok(());
@@ -56,15 +56,15 @@ impl ShardHandle {
     /// Returns the resources with store-and-forward policies below a collection of management objects.
     ///
     /// # Errors
-    /// [`ShardError`]; only the leader answers.
+    /// [`ShardError`], for example if this replica is not the leader.
     pub fn policies(&self, mgmt_objs: &Path) -> Result<Vec<(Path, Representation)>, ShardError> {
         self.inner.read_at(mgmt_objs, |view| policy::resources(view, &self.inner.scl, mgmt_objs))
     }
 
-    /// Returns how much is stored for the entity to which a place belongs.
+    /// Returns the totals of the requests stored for the entity that owns `place`.
     ///
     /// # Errors
-    /// [`ShardError`]; only the leader answers.
+    /// [`ShardError`], for example if this replica is not the leader.
     pub fn kept(&self, place: &Path) -> Result<RequestTotals, ShardError> {
         let totals = self.inner.read_at(place, |view| deferred::kept(view, &Key::kept_of_entity(place)))?;
         Ok(totals.unwrap_or_default())

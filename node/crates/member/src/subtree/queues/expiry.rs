@@ -1,4 +1,4 @@
-//! The leader's expiry timer: has `Expire` applied when a resource expires.
+//! The leader's expiry timer, which proposes `Expire` when a resource expires.
 
 use crate::{
     clock,
@@ -7,19 +7,19 @@ use crate::{
 use banyan_model::{Operation, Timestamp, apply};
 use std::{sync::Arc, time::Duration};
 
-/// Pause between two batches of resources that expired together, so that other writes can proceed.
+/// Delay between two batches of resources that expired together, so that other writes can proceed.
 const BREATH: Duration = Duration::from_millis(20);
-/// Pause after a failed proposal.
+/// Delay after a failed proposal.
 const PAUSE: Duration = Duration::from_millis(500);
-/// Longest wait: the wall clock may be set in the meantime, so it is checked again.
+/// Maximum sleep time. The wall clock may be adjusted in the meantime, so it is read again.
 const NAP_MAX: Duration = Duration::from_secs(60);
-/// Time limit for an entry; past it the outcome is not awaited.
+/// Timeout for the outcome of a proposal.
 const OUTCOME_MAX: Duration = Duration::from_secs(10);
 
-/// Runs while the replica leads; the caller ends it.
+/// Runs while the replica is the leader. The caller cancels the task.
 pub(crate) async fn run(shard: Arc<Inner>) {
     loop {
-        // Clear the signal first: whatever is signalled from here on is newer than the following read.
+        // Clear the signal first, so that any later signal is newer than the following read.
         let signal = shard.signals.take_due();
         let Ok(stored) = shard.read(|view| apply::next_due(view)) else {
             // The lease is not confirmed, or the leadership is about to end.
@@ -27,7 +27,7 @@ pub(crate) async fn run(shard: Arc<Inner>) {
             continue;
         };
         let mut due = [stored, signal].into_iter().flatten().min();
-        // Earlier times are signalled, and later ones do not matter.
+        // Earlier times are signaled, and later ones do not matter.
         while due.is_none_or(|due| clock::now() < due) {
             tokio::select! {
                 () = shard.signals.due_sooner() => {
@@ -52,7 +52,7 @@ async fn expire(shard: &Arc<Inner>) -> bool {
         Ok(Ok(_)) => true,
         Ok(Err(error)) => {
             let error = &error as &dyn std::error::Error;
-            tracing::debug!(shard = shard.shard.id.0, error, "expiry is tried again");
+            tracing::debug!(shard = shard.shard.id.0, error, "cannot expire resources, will retry");
             false
         }
         Err(_) => false,

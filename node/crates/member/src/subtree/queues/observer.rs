@@ -1,10 +1,11 @@
-//! Observers get the new instances of containers (docs/decisions/0071).
+//! Watches, which stream the new instances of containers (docs/decisions/0071).
 //!
-//! The leader tells them which containers have something new, and they read it when their edge takes more. All of this is in the
-//! leader's memory: when its leadership ends, the edge turns to the next leader, with the time up to which it has everything.
+//! The leader tells each watch which containers have new instances, and the watch reads them when its edge is ready for
+//! more. This state is in the leader's memory. When the leadership ends, the edge resumes on the next leader from the
+//! time up to which it has all instances.
 //!
-//! Invariants: an observer remembers one place for each container, however much is new there; without observers an instance
-//! costs nothing here; an observer that has all instances created before a time was sent each that it may read.
+//! Invariants: a watch stores one position per container, however many instances are new; without watches, an instance
+//! costs nothing here; a watch that is reported complete up to a time was sent every earlier instance that it may read.
 
 use crate::subtree::{ShardError, ShardHandle, handle::Inner, state::view::View};
 use banyan_model::{
@@ -25,10 +26,10 @@ use std::{
 };
 use tokio::sync::Notify;
 
-/// Time for finding out whether the observer may read a container.
+/// Timeout for checking whether the watch may read a container.
 const RIGHTS_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Milliseconds by which the time that was last said to be complete may be behind while nothing is new.
+/// Maximum lag in milliseconds of the last reported `complete_before` while there are no new instances.
 const LAG_MAX_MS: i64 = 1_000;
 
 /// New instances of a container, with the sequence of the first one.
@@ -37,7 +38,7 @@ pub(crate) struct NewInstances {
     pub(crate) first: u64,
 }
 
-/// The observers of one shard.
+/// The watches of one shard.
 pub(crate) struct Observers {
     count: AtomicUsize,
     state: Mutex<State>,
@@ -48,73 +49,73 @@ pub(crate) struct Observers {
 #[derive(Default)]
 struct State {
     is_leading: bool,
-    /// By the segments of the path at or below which they observe.
+    /// The watches, by the path segments of their scope.
     by_scope: HashMap<Vec<String>, Vec<Arc<News>>>,
 }
 
-/// New instances that an observer has not read yet.
+/// New instances that a watch has not read yet.
 #[derive(Default)]
 struct News {
     containers: Mutex<NewsQueue>,
     changed: Notify,
-    /// True once the leadership under which it was registered has ended.
+    /// True once the leadership under which the watch was registered has ended.
     is_released: AtomicBool,
 }
 
 #[derive(Default)]
 struct NewsQueue {
     order: VecDeque<Path>,
-    /// For each of them, the first sequence that was not read.
+    /// The first unread sequence of each container.
     sequences: HashMap<Path, u64>,
 }
 
-/// The place from which an observer begins.
+/// The position at which a watch starts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FirstInstance {
-    /// With the instances that were created at this time or later.
+    /// Starts with the instances that were created at or after this time.
     Since(Timestamp),
-    /// With so many instances that the observed container has already.
+    /// Starts with this many of the watched container's newest instances.
     Newest(u64),
 }
 
 /// New instances of a container.
 #[derive(Debug, Default)]
 pub struct Arrived {
-    /// The container, with its instances in the order of their arrival. `None`: only the time is new.
+    /// The container and its instances in arrival order. `None` if only the time has advanced.
     pub container: Option<(Path, Vec<MeasuredInstance>)>,
-    /// Sequences of the instances that later subscribers of MQTT get, too.
+    /// Sequences of the retained instances, which later MQTT subscribers also receive.
     pub retained: Vec<u64>,
     /// All instances that were created before this time have been returned.
     pub complete_before: Option<Timestamp>,
-    /// True if there is no container at the observed path, or none that the entity may read.
+    /// True if there is no container at the watched path, or none that the entity may read.
     pub is_unreadable: bool,
 }
 
-/// The containers that waited at one moment. While new ones keep coming, the observer is never without any, but once it has read
-/// these, it has everything up to that moment.
+/// The containers that were pending at one moment. Under continuous writes a watch's queue never drains, but once the
+/// watch has read these containers, it is complete up to that moment.
 #[derive(Default)]
 struct Round {
-    /// Everything that was created before it had been announced.
+    /// All instances created before this time had been announced when the round started.
     began_at: Option<Timestamp>,
     /// Number of containers up to the last one of the round.
     left: usize,
 }
 
-/// Gets the new instances of containers that an entity may read.
+/// A watch: receives the new instances of the containers that an entity may read.
 pub struct Observer {
     shard: ShardHandle,
     scope: Path,
     entity: Entity,
     news: Arc<News>,
-    /// Time of the newest entry when it was registered.
+    /// Time of the newest entry when the watch was registered.
     registered_at: Timestamp,
-    /// True until it is said that everything was returned.
+    /// True while the watch still has to report that it has caught up.
     owes_time: bool,
     round: Round,
-    /// Said before anything else.
+    /// The result to return before any other.
     first: Option<Arrived>,
-    /// The container that was read last, with creationTime and sequence of its newest instance: an instance may be announced
-    /// after it was read.
+    /// The container that was read last, with the creationTime and sequence of its newest instance. Prevents
+    /// duplicates, because an instance may be announced after it was read.
     last_read: Option<(Path, (Timestamp, u64))>,
 }
 
@@ -125,7 +126,7 @@ impl Default for Observers {
 }
 
 impl Observers {
-    /// Tells observers of a container, or of something above it, that it has a new instance.
+    /// Informs the watches on a container or on its ancestors that the container has a new instance.
     pub(crate) fn announce(&self, container: &Path, sequence: u64) {
         if self.count.load(Ordering::Acquire) == 0 {
             return;
@@ -147,18 +148,18 @@ impl Observers {
         self.announced.fetch_max(newest.0, Ordering::AcqRel);
     }
 
-    /// Allows observers to register, because this replica leads.
+    /// Allows watches to register. Called when this replica becomes the leader.
     pub(crate) fn lead(&self) {
         self.state.lock().is_leading = true;
     }
 
-    /// Releases all observers, because this replica does not lead any more.
+    /// Releases all watches. Called when this replica loses the leadership.
     pub(crate) fn follow(&self) {
         self.state.lock().is_leading = false;
         self.release();
     }
 
-    /// Releases all observers, so that their edges look for the responsible shard again.
+    /// Releases all watches, so that their edges look up the responsible shard again.
     pub(crate) fn release(&self) {
         let by_scope = std::mem::take(&mut self.state.lock().by_scope);
         for news in by_scope.into_values().flatten() {
@@ -167,7 +168,7 @@ impl Observers {
         }
     }
 
-    /// Registers an observer; `None` if this replica does not lead.
+    /// Registers a watch. Returns `None` if this replica is not the leader.
     fn add(&self, scope: &Path) -> Option<Arc<News>> {
         let mut state = self.state.lock();
         if !state.is_leading {
@@ -191,7 +192,7 @@ impl Observers {
 }
 
 impl News {
-    /// Adds the instances of a container from a sequence on.
+    /// Marks a container's instances as unread, starting at `sequence`.
     fn add(&self, container: &Path, sequence: u64) {
         let mut queue = self.containers.lock();
         match queue.sequences.entry(container.clone()) {
@@ -215,7 +216,7 @@ impl News {
         Some((container, sequence))
     }
 
-    /// Returns the number of containers that wait.
+    /// Returns the number of pending containers.
     fn waiting(&self) -> usize {
         self.containers.lock().order.len()
     }
@@ -229,11 +230,12 @@ impl News {
 }
 
 impl ShardHandle {
-    /// Registers an observer of the containers at or below `scope` in this shard. Without `first` it begins with the next
-    /// instance. `with_retained`: also with the newest one of each container, if that is retained.
+    /// Registers a watch on the containers at or below `scope` in this shard. Without `first`, the watch starts with
+    /// the next instance. With `with_retained`, it also returns each container's newest instance if that instance is
+    /// retained.
     ///
     /// # Errors
-    /// [`ShardError`]; only the leader answers.
+    /// [`ShardError`], for example if this replica is not the leader.
     pub async fn observe(
         &self,
         scope: Path,
@@ -254,7 +256,7 @@ impl ShardHandle {
             first: None,
             last_read: None,
         };
-        // What is not in this state yet will be announced.
+        // Instances that are not in this state yet will be announced.
         observer.registered_at = self.inner.read(|view| view.newest())?;
         let since = match first {
             Some(FirstInstance::Newest(count)) => observer.time_of_last(count)?,
@@ -262,7 +264,7 @@ impl ShardHandle {
             None => None,
         };
         observer.first = Some(Arrived {
-            // The next leader begins there, too, however many instances come until then.
+            // The next leader resumes from the same time, however many instances arrive until then.
             complete_before: Some(
                 since.unwrap_or_else(|| self.inner.signals.time().pass(observer.registered_at)),
             ),
@@ -279,15 +281,15 @@ impl ShardHandle {
         Ok(observer)
     }
 
-    /// Has the observers of single containers look whether they may still read, because a right has changed. Those of several
-    /// containers find out with the next instance.
+    /// Makes single-container watches check their read permission after an accessRight has changed. Watches on several
+    /// containers check it with the next instance.
     pub(crate) fn check_observers(&self) {
         for scope in self.inner.signals.observers().scopes() {
             self.check_observer(&scope);
         }
     }
 
-    /// The same for those of one container.
+    /// Makes the watches on one container check their read permission.
     pub(crate) fn check_observer(&self, container: &Path) {
         let Inner { signals, scl, .. } = &*self.inner;
         let state = self.inner.read_at(container, |view| Tree::new(view, scl).instances(container));
@@ -310,7 +312,7 @@ impl Observer {
         inner.read_at(&self.scope, |view| query::time_of_last(view, &inner.scl, &self.scope, count))
     }
 
-    /// Finds the containers with older instances that are wanted.
+    /// Queues the containers with existing instances that match `beginning`.
     async fn look_back(&self, beginning: Beginning) -> Result<(), ShardError> {
         let mut after = None;
         loop {
@@ -333,11 +335,11 @@ impl Observer {
         }
     }
 
-    /// Waits for new instances. If the future is dropped, those that it has read come again after the time that was last said
-    /// to be complete.
+    /// Waits for new instances. If the future is dropped, the instances that it has read are returned again when the
+    /// watch resumes from the last reported `complete_before`.
     ///
     /// # Errors
-    /// [`ShardError`]: the observer has ended.
+    /// [`ShardError`] if the watch has ended.
     pub async fn next(&mut self) -> Result<Arrived, ShardError> {
         if let Some(first) = self.first.take() {
             return Ok(first);
@@ -351,14 +353,14 @@ impl Observer {
                 return Err(ShardError::NotLeader { leader: None });
             }
             if self.round.left == 0 {
-                // The time first: the queue then has everything up to it.
+                // Read the time first, so that the queue contains everything up to that time.
                 let announced = Timestamp(observers.announced.load(Ordering::Acquire));
                 let began_at = Some(announced.max(self.registered_at)).filter(|time| time.0 > i64::MIN);
                 self.round = Round { began_at, left: news.waiting() };
             }
             match news.take() {
                 Some((container, sequence)) => {
-                    // A container may have come since the round began.
+                    // A container may have been queued since the round started.
                     self.round.left = self.round.left.saturating_sub(1);
                     let Some(page) = self.read(&container, sequence).await? else {
                         if container == self.scope {
@@ -368,12 +370,12 @@ impl Observer {
                     };
                     let ArrivalsPage { instances, retained, next } = page;
                     if next.is_some() {
-                        // The rest of it waits behind all others.
+                        // The rest of this container is queued behind all other containers.
                         self.round.left = news.waiting();
                     }
                     if !instances.is_empty() {
                         let complete_before = self.round.began_at.filter(|_| self.round.left == 0);
-                        // A reader that was slow has a round of long ago.
+                        // A slow reader's round may have started long ago.
                         let announced = observers.announced.load(Ordering::Acquire);
                         self.owes_time =
                             complete_before.is_none_or(|time| announced.saturating_sub(time.0) > LAG_MAX_MS);

@@ -1,4 +1,4 @@
-//! Reads the outbox for the courier: queues that may hold entries, and their heads.
+//! Reads the outbox for the dispatcher: the queues that may hold entries, and their heads.
 
 use super::signals::{Due, PendingQueues};
 use crate::subtree::{
@@ -34,7 +34,8 @@ pub struct Backlog {
     pub oldest: Option<Timestamp>,
 }
 
-/// Maximum number of counted queues, and the number read in one view, before further entries may be applied.
+/// Maximum number of queues that are counted. They are read in batches of `LOOK_MAX` per view, so that entries can be
+/// applied in between.
 const BACKLOG_MAX: u64 = 10_000;
 const LOOK_MAX: usize = 64;
 
@@ -42,7 +43,7 @@ impl ShardHandle {
     /// Returns the size of the outbox, counting at most 10,000 queues. Does not wake the shard.
     ///
     /// # Errors
-    /// [`ShardError`]; only the leader answers.
+    /// [`ShardError`], for example if this replica is not the leader.
     pub fn backlog(&self) -> Result<Backlog, ShardError> {
         let mut backlog = Backlog::default();
         let mut range = Range::outboxes();
@@ -66,13 +67,14 @@ impl ShardHandle {
         Ok(backlog)
     }
 
-    /// Changes when a queue of the outbox may have received entries; simultaneous changes are combined.
+    /// Returns a receiver that changes when an outbox queue may have received entries. Concurrent changes are
+    /// coalesced.
     pub fn deliveries(&self) -> watch::Receiver<u64> {
         self.inner.signals.deliveries()
     }
 
-    /// Returns the queues that may have received entries since the last call; after a new leadership, all queues with
-    /// entries. Empty if this node does not lead.
+    /// Returns the queues that may have received entries since the last call, or all non-empty queues after this
+    /// replica has become the leader. Returns nothing if this node is not the leader.
     pub fn take_queues(&self) -> Vec<(Path, Due)> {
         match self.inner.signals.take_queues() {
             PendingQueues::Some(queues) => queues,
@@ -82,7 +84,7 @@ impl ShardHandle {
                     tracing::debug!(
                         shard = self.id().0,
                         error = &error as &dyn std::error::Error,
-                        "queues are not readable now"
+                        "cannot list the outbox queues, will retry"
                     );
                     self.inner.signals.add_all_later();
                     Vec::new()
@@ -96,11 +98,11 @@ impl ShardHandle {
         self.inner.rights.changes()
     }
 
-    /// Returns subscriptions of this shard, at most `max`, on resources governed by `right` or all, and the start of
-    /// the next page if there are more. Does not wake the shard.
+    /// Returns up to `max` subscriptions of this shard, and the start of the next page if there are more. If `right` is
+    /// set, returns only subscriptions to resources that it governs. Does not wake the shard.
     ///
     /// # Errors
-    /// [`ShardError`]; only the leader answers.
+    /// [`ShardError`], for example if this replica is not the leader.
     pub fn subscriptions(
         &self,
         right: Option<&Path>,
@@ -112,8 +114,8 @@ impl ShardHandle {
         self.indexed(term, after, max)
     }
 
-    /// Returns resources of this shard with a term, at most `max`, and the start of the next page if there are more. Does
-    /// not wake the shard.
+    /// Returns up to `max` resources of this shard that are indexed under `term`, and the start of the next page if
+    /// there are more. Does not wake the shard.
     pub(crate) fn indexed(
         &self,
         term: Term<'_>,
@@ -144,19 +146,19 @@ impl ShardHandle {
         })
     }
 
-    /// Returns the differences between the announcements of a resource and its announceTo; see [`announce::look`].
+    /// Returns the differences between the announcements of a resource and its announceTo; see [`announce::plan`].
     ///
     /// # Errors
-    /// [`ShardError`]; only the leader answers.
+    /// [`ShardError`], for example if this replica is not the leader.
     pub fn announcements(&self, original: &Path, origin: &str) -> Result<AnnouncementPlan, ShardError> {
         let scl = self.inner.scl.clone();
         self.inner.read_at(original, |view| announce::plan(&Tree::new(view, &scl), original, origin))
     }
 
-    /// Returns the sequence of the newest entry of a queue if it is the final notify of its subscription.
+    /// Returns the sequence of a queue's newest entry if that is the subscription's final notification.
     ///
     /// # Errors
-    /// [`ShardError`]; only the leader answers.
+    /// [`ShardError`], for example if this replica is not the leader.
     pub fn final_notify(&self, queue: &Path) -> Result<Option<u64>, ShardError> {
         let entry = self.inner.read(|view| final_notify(view, queue))?;
         Ok(entry.map(|entry| entry.sequence))
@@ -166,10 +168,10 @@ impl ShardHandle {
     /// and not much more than `Config::outbox_bytes_max`, but at least one.
     ///
     /// # Errors
-    /// [`ShardError`]; only the leader answers.
+    /// [`ShardError`], for example if this replica is not the leader.
     pub fn outbox(&self, queue: &Path, max: usize) -> Result<Vec<OutboxEntry>, ShardError> {
         let bytes_max = self.inner.config.outbox_bytes_max;
-        // A queue that moved to another shard is empty here: the courier of that shard handles it.
+        // A queue that moved to another shard is empty here; that shard's dispatcher handles it.
         self.inner.read(|view| {
             let mut entries = Vec::new();
             let mut total = 0;
@@ -220,13 +222,13 @@ impl ShardHandle {
     }
 }
 
-/// Returns the newest entry of a queue if it is the final notify of its subscription.
+/// Returns a queue's newest entry if that is the subscription's final notification.
 pub(crate) fn final_notify(view: &View<'_>, queue: &Path) -> Result<Option<OutboxEntry>, ViewError> {
     let is_last = |entry: &OutboxEntry| matches!(&entry.message, Message::Notify { notification, .. } if notification.is_last());
     Ok(waiting::last(view, queue)?.filter(is_last))
 }
 
-/// Returns every queue with entries; reads one entry of each, however long it is.
+/// Returns every non-empty queue. Reads only one entry per queue.
 pub(crate) fn queues(view: &View<'_>) -> Result<Vec<Path>, ViewError> {
     let mut queues = Vec::new();
     let mut range = Range::outboxes();

@@ -1,4 +1,4 @@
-//! The time that a leader gives to the commands of its shard. It follows the wall clock, but never goes back.
+//! The clock with which a leader timestamps its shard's commands. It follows the wall clock, but is monotonic.
 //!
 //! Watches resume at a time, so instances from before and after the start of a watch must have different times, even
 //! while the wall clock is behind the shard (docs/decisions/0071).
@@ -13,7 +13,7 @@ const STEP_EVERY_MS: u64 = 2;
 pub(crate) struct ShardTime {
     /// The latest time that was applied or handed out.
     newest: AtomicI64,
-    /// The wall clock at the last step.
+    /// The latest time that was applied or assigned.
     stepped_at: AtomicI64,
 }
 
@@ -48,7 +48,7 @@ impl ShardTime {
         next
     }
 
-    /// Passes the time of the last applied command, as the previous leader may have promised a watch.
+    /// Advances past the time of the last applied command, which the previous leader may have promised to a watch.
     pub(crate) fn lead(&self) {
         self.pass(Timestamp(self.newest.load(Ordering::Acquire)));
     }

@@ -1,4 +1,5 @@
-//! Signals from applied entries to the leader's background tasks: hints that are combined, so that no queue can grow.
+//! Signals from applied entries to the leader's background tasks. The signals are hints and are coalesced, so that no
+//! queue grows without bound.
 
 use super::{
     channel::Channels,
@@ -20,23 +21,24 @@ use std::{
 };
 use tokio::sync::{Notify, broadcast, watch};
 
-/// Maximum number of individually remembered queues; beyond it all queues are checked.
+/// Maximum number of individually tracked queues. Above this limit, all queues are checked.
 const QUEUES_MAX: usize = 16_384;
 
-/// Number of subscriptions under a new right that a listener may lag behind; after that it checks everything.
+/// Capacity of the channel for subscriptions with a new accessRight. A receiver that lags further behind checks all
+/// subscriptions.
 const GOVERNED_MAX: usize = 64;
 
-/// Pause after which a missing lease should be confirmed, or a leadership that is ending has ended.
+/// Delay after which a pending lease should be confirmed, or the leadership should have ended.
 const AGAIN: Duration = Duration::from_millis(200);
 
 pub(crate) struct Signals {
-    /// True while this replica leads. Hints on followers are dropped.
+    /// True while this replica is the leader. Followers drop hints.
     leading: AtomicBool,
     queues: Mutex<Queues>,
     /// Notified when queues may have received entries.
     deliveries: watch::Sender<u64>,
     commands: Mutex<WaitingCommands>,
-    /// Notified when commands may wait for devices.
+    /// Notified when commands may be pending for devices.
     command_changes: watch::Sender<u64>,
     due: Mutex<Option<Timestamp>>,
     due_sooner: Notify,
@@ -57,7 +59,7 @@ struct Queues {
 /// Due time of new entries in a queue (`Effect::Deliver`).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Due {
-    /// True if some entries are due once the subscription's minimum time between notifies is over.
+    /// True if some entries are due once the subscription's minimum time between notifications has passed.
     pub soon: bool,
     /// Latest time for some of the entries, regardless of that minimum.
     pub by: Option<Timestamp>,
@@ -118,14 +120,14 @@ impl Signals {
                 Effect::Due(at) if leading => self.due_at(at),
                 Effect::AccessRightChanged(path) => self.rights.changed(&path),
                 Effect::ChannelChanged(path) if leading => self.channels.ring(&path),
-                // They find out when they read it.
+                // The watches detect the deletion when they read the container.
                 Effect::ContainerDeleted(container) if leading => self.observers.announce(&container, 0),
                 Effect::SubscriptionGoverned(path) if leading => {
                     // There may be no listener.
                     let _ = self.governed.send(path);
                 }
                 Effect::SubscriptionEnded(path) if leading => {
-                    tracing::warn!(subscription = %path, "subscription ended: its queue was full");
+                    tracing::warn!(subscription = %path, "subscription ended because its notification queue is full");
                 }
                 Effect::Deliver { .. }
                 | Effect::Due(_)
@@ -147,8 +149,9 @@ impl Signals {
         }
     }
 
-    /// Starts to keep hints, because this replica leads and is responsible for all earlier entries, too. Hints are kept
-    /// from here on, so that entries applied while the state is read are not missed.
+    /// Starts recording hints when this replica becomes the leader, and signals all queues, because a leader is also
+    /// responsible for earlier entries. Recording starts first, so that entries applied while the state is being read
+    /// are not missed.
     pub(crate) fn lead(&self) {
         self.time.lead();
         self.leading.store(true, Ordering::Release);
@@ -182,8 +185,8 @@ impl Signals {
         self.observers.follow();
     }
 
-    /// Releases all waiting polls and observers after a split: those whose channel or container has moved must go to the
-    /// new shard, the others simply repeat.
+    /// Releases all waiting polls and watches after a split. Those whose channel or container has moved must go to the
+    /// new shard; the others retry here.
     pub(crate) fn parted(&self) {
         self.channels.release();
         self.observers.release();
@@ -219,7 +222,7 @@ impl Signals {
         self.command_changes.subscribe()
     }
 
-    /// Returns the queues signalled since the last call.
+    /// Returns the queues signaled since the last call.
     pub(crate) fn take_queues(&self) -> PendingQueues {
         let Queues { due_times, all } = mem::take(&mut *self.queues.lock());
         if all { PendingQueues::All } else { PendingQueues::Some(due_times.into_iter().collect()) }
@@ -234,12 +237,12 @@ impl Signals {
         }
     }
 
-    /// Returns the earliest time signalled since the last call.
+    /// Returns the earliest time signaled since the last call.
     pub(crate) fn take_due(&self) -> Option<Timestamp> {
         self.due.lock().take()
     }
 
-    /// Waits until an earlier expiry time is signalled.
+    /// Waits until an earlier expiry time is signaled.
     pub(crate) async fn due_sooner(&self) {
         self.due_sooner.notified().await;
     }

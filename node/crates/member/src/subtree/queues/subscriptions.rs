@@ -1,4 +1,4 @@
-//! The subscriptions of this shard and their undelivered notifies, for the operator.
+//! This shard's subscriptions and their undelivered notifications, for the operator.
 
 use super::outbox::queues;
 use crate::subtree::{
@@ -20,21 +20,22 @@ use std::{
 };
 use tokio::sync::broadcast;
 
-/// A subscription.
+/// A subscription and its pending notifications.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SubscriptionBacklog {
-    /// Path of the subscription; its last notify may wait after it has been deleted.
+    /// Path of the subscription. Its final notification may still be pending after it was deleted.
     pub path: Path,
     /// URI that is notified.
     pub contact: String,
-    /// Number of waiting notifies.
+    /// Number of pending notifications.
     pub waiting: u64,
-    /// Time at which the oldest of them was created.
+    /// Creation time of the oldest pending notification.
     pub oldest: Option<Timestamp>,
 }
 
 impl ShardHandle {
-    /// Returns the subscriptions that begin, or get another right over what they watch, while this replica leads.
+    /// Returns a stream of the subscriptions that are new, or whose resource gets a different accessRight, while this
+    /// replica is the leader.
     pub fn governed(&self) -> broadcast::Receiver<Path> {
         self.inner.signals.governed()
     }
@@ -42,14 +43,14 @@ impl ShardHandle {
     /// Returns the accessRights of this SCL that govern these resources.
     ///
     /// # Errors
-    /// [`ShardError`]; only the leader answers.
+    /// [`ShardError`], for example if this replica is not the leader.
     pub fn rights_over(&self, resources: &BTreeSet<Path>) -> Result<BTreeSet<Path>, ShardError> {
         self.inner.read(|view| {
             let tree = Tree::new(view, &self.inner.scl);
             let mut rights = BTreeSet::new();
             for resource in resources {
                 let names = admit::rights_over(&tree, resource)?;
-                // One of another SCL is a URI.
+                // An accessRight on another SCL is named by an absolute URI.
                 rights.extend(
                     names.iter().filter(|name| name.starts_with('/')).filter_map(|name| Path::parse(name)),
                 );
@@ -58,20 +59,20 @@ impl ShardHandle {
         })
     }
 
-    /// Returns true if this dependent of a resource in this shard is told of changes.
+    /// Returns true if this dependent shard is registered for changes to a resource in this shard.
     ///
     /// # Errors
-    /// [`ShardError`]; only the leader answers.
+    /// [`ShardError`], for example if this replica is not the leader.
     pub fn has_dependent(&self, dependent: &Dependent) -> Result<bool, ShardError> {
         let counter = Key::outbox_next(&dependent.queue());
         self.inner.read_at(&dependent.resource, |view| view.has(&counter))
     }
 
-    /// Returns at most `max` subscriptions at or below a path, those with waiting notifies first, and whether there are
-    /// more. Does not wake the shard.
+    /// Returns up to `max` subscriptions at or below a path, and whether there are more. Subscriptions with pending
+    /// notifications come first. Does not wake the shard.
     ///
     /// # Errors
-    /// [`ShardError`]; only the leader answers.
+    /// [`ShardError`], for example if this replica is not the leader.
     pub fn subscribed(
         &self,
         below: &Path,
@@ -118,7 +119,7 @@ impl ShardHandle {
     }
 }
 
-/// Returns the waiting notifies of a queue; `None` if it holds none.
+/// Returns the pending notifications of a queue, or `None` if it has none.
 fn owed(view: &View<'_>, queue: Path) -> Result<Option<SubscriptionBacklog>, ViewError> {
     let sequences = waiting::sequences(view, &queue)?;
     let Some(first) = waiting::entry(view, &queue, sequences.start)? else { return Ok(None) };

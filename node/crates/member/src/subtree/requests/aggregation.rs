@@ -1,4 +1,4 @@
-//! The aggregations of a group, for the front desk.
+//! Access to a group's aggregations for the request router.
 
 use crate::subtree::{ShardError, ShardHandle};
 use banyan_model::{Path, RequestPrimitive, ResponsePrimitive, aggregation, key::Key, tree::Tree, validate};
@@ -7,13 +7,13 @@ impl ShardHandle {
     /// Returns the aggregations of a group in this shard.
     ///
     /// # Errors
-    /// [`ShardError`]; only the leader answers.
+    /// [`ShardError`], for example if this replica is not the leader.
     pub fn aggregations(&self, group: &Path) -> Result<Vec<Path>, ShardError> {
         self.inner.read(|view| aggregation::listed(view, group))
     }
 
-    /// Starts the aggregation for a request that creates subscriptions at the members of a group; a repeated call has
-    /// no effect. Any status but STATUS_OK is a refusal.
+    /// Starts the aggregation for a request that creates subscriptions on a group's members. The call is idempotent.
+    /// Any status other than STATUS_OK is a rejection.
     ///
     /// # Errors
     /// [`ShardError`].

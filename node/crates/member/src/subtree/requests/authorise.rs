@@ -1,7 +1,7 @@
-//! Authorisation: checks that the addressed resource exists and that the entity may carry out the request. Combines the
-//! model's `admit` and `decide` with the rights that they need.
+//! Authorization: checks that the addressed resource exists and that the entity may execute the request. Combines the
+//! model's `admit` and `decide` with the accessRights that they need.
 //!
-//! Rights in the same shard are read from the view, without a lease or a delay. Others are leased.
+//! An accessRight in the same shard is read from the view, without a lease or a delay. Others are leased.
 
 use crate::{
     clock,
@@ -30,7 +30,7 @@ pub(crate) type Leases = Vec<(Source, Lease)>;
 pub(crate) enum Verdict {
     Granted(Admission),
     Refused(Refusal),
-    /// The right, or a holder of it, is not known here. Fetch it, then repeat the check.
+    /// The accessRight, or one of its holders, is not available locally. Fetch it, then repeat the check.
     Missing(Source),
 }
 
@@ -38,7 +38,7 @@ pub(crate) enum Verdict {
 pub(crate) enum CheckOutcome {
     Done,
     Refused(Refusal),
-    /// The required resource is not known here. Fetch it, then repeat the check.
+    /// The required resource is not available locally. Fetch it, then repeat the check.
     Missing(Source),
 }
 
@@ -59,7 +59,7 @@ pub(crate) struct Grounds<'a> {
     pub(crate) admission: &'a Admission,
     /// The governing right of the admission, once the root collection is known.
     pub(crate) governing: &'a GoverningRight,
-    /// The accessRight that it names.
+    /// The accessRight that `governing` names.
     pub(crate) resolved: Option<&'a Representation>,
     pub(crate) because: DecisionReason<'a>,
 }
@@ -73,8 +73,8 @@ pub(crate) fn authorise(
     judge(shard, view, request, leases, |_| Ok(()))
 }
 
-/// Authorises a request and returns the grounds of the verdict, too. There are no grounds for a resource that does not
-/// exist.
+/// Authorizes a request and passes the grounds for the verdict to `explain`. There are no grounds for a resource that
+/// does not exist.
 pub(crate) fn judge(
     shard: &Inner,
     view: &View<'_>,
@@ -144,9 +144,8 @@ fn opened(
     Ok(admit::by_apoc(view, &shard.scl, application, rest, admission.flag, handling)?)
 }
 
-/// Resolves announceTo of an authorised write that arrived at `since`. The named SCLs are looked up like rights; but
-/// that an SCL is not registered is only accepted from an answer newer than `since`, so that a recent registration
-/// counts.
+/// Resolves the announceTo of an authorized write that arrived at `since`. The named SCLs are looked up like
+/// accessRights, but a "not registered" result must be newer than `since`, so that a recent registration counts.
 pub(crate) fn announcement(
     shard: &Inner,
     view: &View<'_>,
@@ -159,8 +158,8 @@ pub(crate) fn announcement(
     settled(validate::announcement(&shard.scl, &shard.config.policy, request, admission, lookup))
 }
 
-/// Checks that the registration in an authorised write that arrived at `since` does not conflict with existing ones;
-/// the answers of all shards must be newer than `since`.
+/// Checks that the registration in an authorized write that arrived at `since` does not conflict with existing ones.
+/// The responses of all shards must be newer than `since`.
 pub(crate) fn registration(
     shard: &Inner,
     view: &View<'_>,
@@ -178,7 +177,7 @@ pub(crate) fn registration(
     }))
 }
 
-/// Has an SCL entered into the index of links before it is registered.
+/// Ensures that an SCL is added to the link index before it is registered.
 pub(crate) fn link_entry(request: &RequestPrimitive, leases: &Leases) -> CheckOutcome {
     let (Method::Create, Body::Representation(child)) = (request.method, &request.body) else {
         return CheckOutcome::Done;
@@ -199,8 +198,8 @@ pub(crate) fn link_entry(request: &RequestPrimitive, leases: &Leases) -> CheckOu
     }
 }
 
-/// Checks that the contact of a subscription in an authorised write that arrived at `since` exists, if it is a channel. An
-/// answer that there is none must be newer than `since`, so that a channel that was just created counts.
+/// Checks that a subscription's contact exists if it is a channel, for an authorized write that arrived at `since`. A
+/// "not found" result must be newer than `since`, so that a newly created channel counts.
 pub(crate) fn contact(
     shard: &Inner,
     view: &View<'_>,
@@ -213,7 +212,7 @@ pub(crate) fn contact(
     }))
 }
 
-/// Looks up a resource or the SCLs of a link. That there is none is accepted only from an answer newer than `since`.
+/// Looks up a resource or the SCLs with a link. A "not found" result is accepted only if it is newer than `since`.
 fn newer_unless_found(
     shard: &Inner,
     view: &View<'_>,
@@ -250,11 +249,12 @@ fn settled(result: Result<Result<(), Refusal>, Lookup>) -> Result<CheckOutcome, 
 pub(crate) enum Sight {
     Visible,
     Hidden,
-    /// The right at this path is not known here.
+    /// The required accessRight is not available locally.
     Missing(Source),
 }
 
-/// `needed`: the flag that the entity must have; `None`: any.
+/// Returns whether a resource is visible to an entity. `needed` is the flag that the entity must have, or `None` for
+/// any.
 pub(crate) fn sight(
     shard: &Inner,
     view: &View<'_>,
@@ -312,7 +312,7 @@ fn resolve(
     Ok((governing, resolved))
 }
 
-/// Returns true if the governing right is that of another SCL which did not answer.
+/// Returns true if the governing accessRight is on another SCL that did not respond.
 pub(crate) fn is_unsure(shard: &Inner, governing: &GoverningRight, leases: &Leases) -> bool {
     let Some(source) = governing.access_right_uri().map(|uri| Source::of(&shard.scl, uri)) else {
         return false;

@@ -1,7 +1,7 @@
 //! Discovery in one shard: the resources that match the criteria and that the entity may see.
 //!
-//! A step reads a limited part of the index and then yields, so it runs on the caller's thread. The rights that a step
-//! needs from other shards are fetched together, each once.
+//! A step reads a bounded part of the index and then yields, so it can run on the caller's thread. The accessRights
+//! that a step needs from other shards are deduplicated and fetched concurrently.
 
 use super::authorise::{self, Leases, Sight};
 use crate::subtree::{ShardError, ShardHandle, Source};
@@ -15,17 +15,17 @@ use std::{collections::HashSet, time::Instant};
 
 /// Maximum number of index entries in one step.
 const VISITS_MAX: usize = 256;
-/// Maximum number of steps for one answer; the caller has a deadline and continues from the returned cursor.
+/// Maximum number of steps per response. The caller has a deadline and continues from the returned cursor.
 const STEPS_MAX: usize = 32;
-/// Maximum number of rights fetched at once.
+/// Maximum number of accessRights fetched concurrently.
 const RIGHTS_MAX: usize = 16;
 
 impl ShardHandle {
-    /// Continues a search from a cursor. Returns addresses, at most a step's more than `limit`, and the next cursor if
-    /// there may be more.
+    /// Continues a search from a cursor. Returns the matching addresses, which may exceed `limit` by up to one step's
+    /// results, and the next cursor if there may be more.
     ///
     /// # Errors
-    /// [`ShardError`]; only the leader answers.
+    /// [`ShardError`], for example if this replica is not the leader.
     pub async fn discover(
         &self,
         entity: &Entity,

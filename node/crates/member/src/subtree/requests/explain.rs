@@ -1,4 +1,4 @@
-//! Explains why a request would be authorised or refused, without carrying it out.
+//! Explains why a request would be authorized or rejected, without executing it.
 
 use super::{
     authorise::{self, Grounds, Leases, Verdict},
@@ -15,17 +15,17 @@ use std::time::Instant;
 /// A verdict with its reasons.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Explanation {
-    /// The refusal that the request would receive.
+    /// The error that the request would receive.
     pub refusal: Option<Refusal>,
-    /// Sentences; the last one decides.
+    /// The reasons, as sentences. The last one is decisive.
     pub because: Vec<String>,
 }
 
 impl ShardHandle {
-    /// Returns the verdict on a request, according to the rights of its requestingEntity.
+    /// Returns the verdict on a request, according to the permissions of its requestingEntity.
     ///
     /// # Errors
-    /// [`ShardError`]; only the leader answers.
+    /// [`ShardError`], for example if this replica is not the leader.
     pub async fn explain(
         &self,
         request: &RequestPrimitive,
@@ -34,7 +34,7 @@ impl ShardHandle {
         let mut leases = Leases::new();
         loop {
             let step = self.inner.step(&request.target, |view| {
-                let mut because = vec!["nothing stands there".to_owned()];
+                let mut because = vec!["the resource does not exist".to_owned()];
                 let verdict = authorise::judge(&self.inner, view, request, &leases, |grounds| {
                     because = reasons(&self.inner, view, request, &grounds)?;
                     Ok(())
@@ -45,7 +45,7 @@ impl ShardHandle {
                     Verdict::Missing(source) => return Ok(Step::Missing(source)),
                 };
                 if refusal.as_ref().is_some_and(|refusal| refusal.status == StatusCode::MethodNotAllowed) {
-                    because.push("there is no such method on this resource".to_owned());
+                    because.push("the resource does not support this method".to_owned());
                 }
                 Ok(Step::Done(Explanation { refusal, because }))
             })?;

@@ -1,4 +1,4 @@
-//! Reads that prepare a request of oneM2M, or find the place of a resource.
+//! Reads that prepare a oneM2M request or find a resource's location.
 
 use super::authorise::{self, Leases, Sight};
 use crate::{
@@ -16,19 +16,19 @@ use banyan_model::{
 use std::time::Instant;
 
 impl ShardHandle {
-    /// Turns the names of a request into its target ([`address::resolve`]).
+    /// Resolves the names in a request to its target ([`address::resolve`]).
     ///
     /// # Errors
-    /// [`ShardError`]; only the leader answers.
+    /// [`ShardError`], for example if this replica is not the leader.
     pub fn resolve(&self, request: &mut RequestPrimitive) -> Result<Result<(), Refusal>, ShardError> {
         let target = request.target.clone();
         self.inner.read_at(&target, |view| address::resolve(&Tree::new(view, &self.inner.scl), request))
     }
 
-    /// Returns the place of a resource ([`view::location`]).
+    /// Returns the location of a resource ([`view::location`]).
     ///
     /// # Errors
-    /// [`ShardError`]; only the leader answers.
+    /// [`ShardError`], for example if this replica is not the leader.
     pub fn location(&self, path: &Path) -> Result<Option<Representation>, ShardError> {
         self.inner.read_at(path, |view| view::location(&Tree::new(view, &self.inner.scl), path))
     }
@@ -37,13 +37,13 @@ impl ShardHandle {
     /// the target is CSEBase, the originator itself, or a policy that grants it something.
     ///
     /// # Errors
-    /// [`ShardError`]; only the leader answers.
+    /// [`ShardError`], for example if this replica is not the leader.
     pub(crate) async fn is_visible(
         &self,
         request: &RequestPrimitive,
         deadline: Instant,
     ) -> Result<bool, ShardError> {
-        // An empty container has no `latest` whose right could be checked.
+        // An empty container has no `latest` whose permissions could be checked.
         let target = address::in_container(&request.target)
             .map_or_else(|| request.target.clone(), |(container, _)| container);
         let uri = self.inner.scl.address(&target);
@@ -54,7 +54,7 @@ impl ShardHandle {
         if self.admit(&request, deadline).await?.err().is_none_or(|refusal| refusal.info == LACKS_OPERATION) {
             return Ok(true);
         }
-        // Any other resource than an accessRight admits nobody here.
+        // A resource that is not an accessRight grants nothing here.
         let as_policy = GoverningRight::AccessRight { uri, otherwise: DefaultRight::nobody() };
         let requester = (&request.requesting_entity, &Circumstances::of(&request, clock::now()));
         let mut leases = Leases::new();
@@ -70,10 +70,10 @@ impl ShardHandle {
         }
     }
 
-    /// Returns the claim on a name whose place is in this shard.
+    /// Returns the reservation of a name that maps to this shard.
     ///
     /// # Errors
-    /// [`ShardError`]; only the leader answers.
+    /// [`ShardError`], for example if this replica is not the leader.
     pub fn claim(&self, name: &str) -> Result<Option<NameClaim>, ShardError> {
         self.inner.read_at(&claim::place(name), |view| claim::find(view, name))
     }

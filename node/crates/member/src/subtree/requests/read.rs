@@ -1,4 +1,4 @@
-//! Reads: they bypass the mailbox and use a short view of the leader's state. They never enter the log.
+//! Reads, which bypass the mailbox and use a short-lived view of the leader's state. They never enter the log.
 
 use super::authorise::{self, Leases, Verdict};
 use crate::subtree::{
@@ -26,17 +26,17 @@ use std::{
     time::Instant,
 };
 
-/// Progress of a read without waiting.
+/// Outcome of one non-blocking step of a read.
 pub(crate) enum Step<T> {
     Done(T),
     Missing(Source),
-    /// It may take long and must not run on a thread that serves others.
+    /// The read may be slow and must not run on a thread that serves other requests.
     Long,
 }
 
 impl ShardHandle {
-    /// Answers a RETRIEVE at once if that needs neither a right of another shard nor a long scan. `None` if it does:
-    /// use [`ShardHandle::retrieve`].
+    /// Serves a RETRIEVE synchronously if it needs neither an accessRight from another shard nor a long scan. Otherwise
+    /// returns `None`; use [`ShardHandle::retrieve`] in that case.
     ///
     /// # Errors
     /// [`ShardError`].
@@ -50,7 +50,7 @@ impl ShardHandle {
         }
     }
 
-    /// Answers a RETRIEVE.
+    /// Serves a RETRIEVE.
     ///
     /// # Errors
     /// [`ShardError`].
@@ -83,7 +83,7 @@ impl ShardHandle {
     ) -> Result<Step<ResponsePrimitive>, ShardError> {
         let Ok(permit) = self.inner.listings.clone().try_acquire_owned() else {
             self.inner.metrics.refused.listings.inc();
-            return Err(ShardError::busy("too many listings"));
+            return Err(ShardError::busy("too many concurrent listings"));
         };
         let inner = self.inner.clone();
         let work = tokio::task::spawn_blocking(move || {
@@ -93,11 +93,11 @@ impl ShardHandle {
         work.await.unwrap_or(Err(ShardError::Defect))
     }
 
-    /// Returns true if an entity may READ the resource at a path, or if there is none, because then there is nothing to
-    /// hide.
+    /// Returns true if an entity may READ the resource at a path, or if no resource exists there, because then there is
+    /// nothing to hide.
     ///
     /// # Errors
-    /// [`ShardError`]; also if the right is that of another SCL which does not answer.
+    /// [`ShardError`], including when the accessRight is on another SCL that does not respond.
     pub async fn may_read(
         &self,
         entity: &Entity,
@@ -127,7 +127,7 @@ impl ShardHandle {
             match step {
                 Step::Done(Some(may)) => return Ok(may),
                 Step::Done(None) => {
-                    return Err(ShardError::busy("an access right of another SCL cannot be had now"));
+                    return Err(ShardError::busy("cannot fetch an accessRight from another SCL"));
                 }
                 Step::Missing(path) => self.lease(path, &mut leases, deadline).await?,
                 Step::Long => return Err(ShardError::Defect),
@@ -135,20 +135,20 @@ impl ShardHandle {
         }
     }
 
-    /// Returns true if a write with this id was applied before. Then its recorded reply is the answer, whatever the
-    /// current tree would say.
+    /// Returns true if a write with this id was already applied. Its recorded response then applies, regardless of the
+    /// current state of the tree.
     ///
     /// # Errors
-    /// [`ShardError`]; only the leader answers.
+    /// [`ShardError`], for example if this replica is not the leader.
     pub fn knows(&self, id: RequestId) -> Result<bool, ShardError> {
         self.inner.read(|view| Ok(apply::recorded(view, id)?.is_some()))
     }
 
-    /// Authorises a request in advance. Returns its target and the resource stored there (for membersContent, the
+    /// Authorizes a request in advance. Returns its target and the resource stored there (for membersContent, the
     /// group).
     ///
     /// # Errors
-    /// [`ShardError`]; only the leader answers.
+    /// [`ShardError`], for example if this replica is not the leader.
     pub async fn admit(
         &self,
         request: &RequestPrimitive,
@@ -182,10 +182,10 @@ impl ShardHandle {
         }
     }
 
-    /// Returns the stored resource at a path (sclBase and its collections exist from the founding on).
+    /// Returns the stored resource at a path. sclBase and its collections exist once the cluster is initialized.
     ///
     /// # Errors
-    /// [`ShardError`]; only the leader answers.
+    /// [`ShardError`], for example if this replica is not the leader.
     pub fn resource(&self, path: &Path) -> Result<Option<Resource>, ShardError> {
         self.inner.read_at(path, |view| Tree::new(view, &self.inner.scl).resource(path))
     }
@@ -193,7 +193,7 @@ impl ShardHandle {
     /// Returns the members of a root collection that are in this shard, in name order, after `after`, at most `limit`.
     ///
     /// # Errors
-    /// [`ShardError`]; only the leader answers.
+    /// [`ShardError`], for example if this replica is not the leader.
     pub fn members(
         &self,
         collection: &str,
@@ -203,7 +203,7 @@ impl ShardHandle {
         self.read(|view| query::list_members(view, &self.inner.scl, collection, after, limit))
     }
 
-    /// Like [`ShardHandle::members`] from the first name on; members of other types may be left out.
+    /// Like [`ShardHandle::members`], starting at the first name. Members of other types may be omitted.
     pub(crate) fn members_of_type(
         &self,
         collection: &str,
@@ -217,7 +217,7 @@ impl ShardHandle {
     /// `others_by`.
     ///
     /// # Errors
-    /// [`ShardError`]; only the leader answers.
+    /// [`ShardError`], for example if this replica is not the leader.
     pub fn route(&self, uri: &str, others_by: Option<&str>) -> Result<Option<Route>, ShardError> {
         Ok(self.route_with_alternatives(uri, others_by)?.map(|(route, _)| route))
     }
@@ -249,7 +249,7 @@ impl ShardHandle {
     /// Returns the SCLs in this shard that are registered with this `link`, at most `max`.
     ///
     /// # Errors
-    /// [`ShardError`]; only the leader answers.
+    /// [`ShardError`], for example if this replica is not the leader.
     pub fn linked(&self, link: &str, max: usize) -> Result<Vec<NamedReference>, ShardError> {
         self.read(|view| route::linked(&Tree::new(view, &self.inner.scl), link, max))
     }
@@ -257,16 +257,16 @@ impl ShardHandle {
     /// Returns the SCLs in this shard whose `link` is this URI or is above or below it, at most `max` of each.
     ///
     /// # Errors
-    /// [`ShardError`]; only the leader answers.
+    /// [`ShardError`], for example if this replica is not the leader.
     pub fn overlapping(&self, uri: &str, max: usize) -> Result<Vec<NamedReference>, ShardError> {
         self.read(|view| route::overlapping(&Tree::new(view, &self.inner.scl), uri, max))
     }
 
-    /// Returns the SCLs that were entered into the index of links at, above or below this URI, at most `max`. The place of its
-    /// host must be in this shard.
+    /// Returns up to `max` SCLs from the link index whose link is at, above or below this URI. The URI's host must map
+    /// to this shard.
     ///
     /// # Errors
-    /// [`ShardError`]; only the leader answers.
+    /// [`ShardError`], for example if this replica is not the leader.
     pub fn links(&self, uri: &str, max: usize) -> Result<Vec<NamedReference>, ShardError> {
         self.inner.read_at(&links::place(uri), |view| links::overlapping(view, uri, max))
     }
@@ -276,7 +276,7 @@ impl ShardHandle {
         self.inner.owns_slot(subtree.slot())
     }
 
-    /// Reads the state for a question to all shards.
+    /// Reads the state for a query that is sent to all shards.
     pub(super) fn read<T>(
         &self,
         work: impl FnOnce(&View<'_>) -> Result<T, ViewError>,
@@ -302,16 +302,16 @@ impl ShardHandle {
         Ok(())
     }
 
-    /// Fetches a right from its owner.
+    /// Fetches an accessRight from its owner.
     pub(crate) async fn fetch(&self, source: &Source, deadline: Instant) -> Result<Lease, ShardError> {
         match tokio::time::timeout_at(deadline.into(), self.inner.rights.fetch(source)).await {
             Ok(Ok(lease)) => Ok(lease),
             Ok(Err(error)) => {
                 let shard = self.inner.shard.id.0;
-                tracing::debug!(shard, error = &error as &dyn std::error::Error, "no right");
-                Err(ShardError::busy("an access right cannot be had now"))
+                tracing::debug!(shard, error = &error as &dyn std::error::Error, "cannot fetch an accessRight");
+                Err(ShardError::busy("cannot fetch an accessRight"))
             }
-            Err(_) => Err(ShardError::busy("an access right did not come in time")),
+            Err(_) => Err(ShardError::busy("timed out fetching an accessRight")),
         }
     }
 }
@@ -349,8 +349,8 @@ impl Inner {
         self.look(work)
     }
 
-    /// Reads the state for a report, if this replica believes to be the leader. The leadership is not confirmed, and a
-    /// sleeping shard is not woken.
+    /// Reads the state for a report, if this replica considers itself the leader. The leadership is not confirmed, and
+    /// a sleeping shard is not woken.
     pub(crate) fn report<T>(
         &self,
         work: impl FnOnce(&View<'_>) -> Result<T, ViewError>,
@@ -363,7 +363,7 @@ impl Inner {
     }
 
     fn look<T>(&self, work: impl FnOnce(&View<'_>) -> Result<T, ViewError>) -> Result<T, ShardError> {
-        // The read runs on the caller's thread, which also serves other requests, so a panic must not end it.
+        // The read runs on the caller's thread, which also serves other requests, so a panic must not propagate.
         match panic::catch_unwind(AssertUnwindSafe(|| work(&self.view()))) {
             Ok(read) => read.map_err(|error| self.fail(&error)),
             Err(_) => Err(ShardError::Defect),
@@ -389,8 +389,8 @@ fn retrieve(
     query::retrieve(view, &shard.scl, request, &admission).map(Step::Done)
 }
 
-/// Adds the reason to the answer about a subscription that has ended, while its final notify waits. Only its creator
-/// learns it.
+/// Adds the reason to the response for an ended subscription while its final notification is pending. Only the
+/// subscription's creator sees the reason.
 fn explained(
     view: &View<'_>,
     request: &RequestPrimitive,

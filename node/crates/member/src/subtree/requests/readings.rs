@@ -1,5 +1,5 @@
-//! Decisions of the leader that depend on the readings in a content. `apply` never parses content, so the log entry carries the
-//! result.
+//! Leader-side decisions that depend on the readings in an instance's content. `apply` never parses content, so the log
+//! entry carries the result.
 
 use crate::subtree::{
     handle::Inner,
@@ -13,8 +13,8 @@ use banyan_model::{
 use banyan_proto::release::LaterFeature;
 use std::{collections::BTreeMap, sync::Arc};
 
-/// Bytes of later batches that are parsed for each byte of a repeated one, and the bounds of their sum. A repetition that is
-/// overlapped by more is stored again, which gives the same readings.
+/// Bytes of later batches that are parsed per byte of a duplicate batch, and the bounds on the total. A duplicate that
+/// overlaps more data than that is stored again, which yields the same readings.
 const COMPARED_PER_BYTE: u64 = 32;
 const COMPARED_BYTES_MIN: u64 = 64 << 10;
 const COMPARED_BYTES_MAX: u64 = 4 << 20;
@@ -22,9 +22,9 @@ const COMPARED_BYTES_MAX: u64 = 4 << 20;
 /// Milliseconds by which a forwarded reading may be ahead of the clock, like any other.
 const AHEAD_MAX_MS: i64 = 86_400_000;
 
-/// Returns the response to a batch that is stored already and still counts; it needs no log entry. If a later batch has replaced
-/// one of its readings, the operation is changed so that it stores the batch again. A batch whose first entry is still on its
-/// way is recognized by `apply`.
+/// Returns the response to a duplicate batch whose readings are still current; it needs no log entry. If a later batch
+/// has replaced one of its readings, the operation is changed to store the batch again. `apply` detects a duplicate
+/// whose original is still in flight.
 pub(super) fn repeated(
     shard: &Inner,
     view: &View<'_>,
@@ -51,7 +51,7 @@ pub(super) fn repeated(
     Ok(Some(represent::stored_instance(&shard.scl, container, &original, StatusCode::Ok, false)))
 }
 
-/// Returns true if one of the later instances has other readings than `original` for the same time and name.
+/// Returns true if one of the later instances has different readings from `original` for the same time and name.
 fn is_replaced(original: &Instance, later: &[Instance]) -> bool {
     if later.is_empty() {
         return false;
@@ -70,10 +70,11 @@ fn by_time_and_name(instance: &Instance) -> BTreeMap<(Timestamp, Option<Arc<str>
     groups
 }
 
-/// Gives the instances of a notify the times that their readings have at the source.
+/// Gives the instances in a notification the times that their readings have at the source.
 ///
-/// Until the feature is in use, the notify is stored as release 0.3.0 stores it, and a searchString with these times stays in
-/// place. Rejecting it would stop all forwarding during an upgrade, and end subscriptions whose queues fill up.
+/// Until the feature is enabled, the notification is stored as release 0.3.0 stores it, and the searchString with these
+/// times is kept. Rejecting the notification would stop all forwarding during an upgrade, and end subscriptions whose
+/// queues fill up.
 pub(super) fn mark_forwarded(shard: &Inner, command: &mut Command) {
     let Operation::StoreNotify { instances, .. } = &mut command.operation else { return };
     if !LaterFeature::ForwardedTimes.is_in(&shard.group.features()) {
@@ -86,8 +87,8 @@ pub(super) fn mark_forwarded(shard: &Inner, command: &mut Command) {
     }
 }
 
-/// Returns the span that the sender claims if it matches the content. Otherwise the content and the creationTime decide, as for
-/// senders that know no spans.
+/// Returns the span that the sender claims if it matches the content. Otherwise derives the span from the content and
+/// the creationTime, as for senders that do not support spans.
 fn forwarded_span(
     instance: &Representation,
     claimed: Option<MeasuredSpan>,

@@ -1,7 +1,7 @@
 //! The subtrees of one shard that are in use: activated by their first request, removed when idle.
 //!
-//! Messages are sent while the registry is locked. So an actor that was removed receives no more messages, and the
-//! mailbox of a subtree without a permit is empty.
+//! Messages are sent while the registry is locked. A removed actor therefore receives no more messages, and the mailbox
+//! of a subtree without a permit is empty.
 
 use super::{
     actor::{Message, SubtreeActor},
@@ -21,24 +21,24 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Idle time after which actors are removed first when a shard has reached its maximum.
+/// Idle time after which actors are evicted when a shard has reached its actor limit.
 const SPARE: Duration = Duration::from_secs(1);
 
 pub(crate) struct Registry {
     state: Mutex<State>,
     /// Permits for requests in flight, by subtree.
     limiter: Arc<AdmissionLimiter<Slot>>,
-    /// Number of answered writes, and their total duration.
+    /// Number of completed writes, and their total duration.
     writes: AtomicU64,
     writes_us: AtomicU64,
 }
 
 #[derive(Default)]
 struct State {
-    /// Actor of the shard, while this replica leads.
+    /// The shard's actor, while this replica is the leader.
     supervisor: Option<ActorCell>,
     subtrees: HashMap<SubtreeRoot, Subtree>,
-    /// Time of the last removal of idle actors because of the maximum.
+    /// When idle actors were last evicted because of the actor limit.
     crowded: Option<Instant>,
 }
 
@@ -59,12 +59,12 @@ impl Registry {
         }
     }
 
-    /// Accepts requests, because this replica leads.
+    /// Starts accepting requests. Called when this replica becomes the leader.
     pub(crate) fn open(&self, supervisor: ActorCell) {
         self.state.lock().supervisor = Some(supervisor);
     }
 
-    /// Stops all actors. Messages in their mailboxes are answered as they are dropped.
+    /// Stops all actors. Requests in their mailboxes get an error response when they are dropped.
     pub(crate) fn close(&self) {
         let mut state = self.state.lock();
         state.supervisor = None;
@@ -75,7 +75,7 @@ impl Registry {
 
     /// Puts a job into its subtree's mailbox, if there is a permit.
     pub(crate) fn send(&self, shard: &Arc<Inner>, job: Job) {
-        // Refusals are answered outside the lock, because an answer callback may do anything.
+        // Errors are delivered outside the lock, because a response callback may run arbitrary code.
         if let Err((job, error)) = self.try_send(shard, Box::new(job)) {
             job.reply.answer(Err(error));
         }
@@ -106,25 +106,25 @@ impl Registry {
         let subtree = state.subtrees.get(&job.subtree);
         match subtree.map(|subtree| subtree.actor.send_message(Message::Perform(job))) {
             Some(Err(MessagingErr::SendErr(Message::Perform(job)))) => {
-                Err((job, ShardError::busy("the subtree does not start")))
+                Err((job, ShardError::busy("cannot start the subtree's actor")))
             }
             _ => Ok(()),
         }
     }
 
-    /// Returns the refusal: either this subtree has used its share, or the shard is overloaded.
+    /// Returns the overload error: either this subtree has used its share, or the shard is overloaded.
     fn full(&self, shard: &Inner) -> ShardError {
         let refused = &shard.metrics.refused;
         if self.limiter.is_narrow() {
             refused.of_shard.inc();
-            let why = "the shard has too much to do";
+            let why = "the shard is overloaded";
             return ShardError::Busy { retry_after: OVERLOADED_RETRY_AFTER, why };
         }
         refused.of_subtree.inc();
         ShardError::busy("too many requests for this subtree")
     }
 
-    /// Records an answered write and its duration.
+    /// Records a completed write and its duration.
     pub(crate) fn answered(&self, shard: &Inner, took: Duration) {
         self.writes.fetch_add(1, Ordering::Relaxed);
         self.writes_us.fetch_add(u64::try_from(took.as_micros()).unwrap_or(u64::MAX), Ordering::Relaxed);
@@ -135,7 +135,7 @@ impl Registry {
         }
     }
 
-    /// Returns the number of writes answered since the replica started, and their total duration.
+    /// Returns the number of writes completed since the replica started, and their total duration.
     pub(crate) fn writes(&self) -> (u64, Duration) {
         let of = |count: &AtomicU64| count.load(Ordering::Relaxed);
         (of(&self.writes), Duration::from_micros(of(&self.writes_us)))
@@ -152,7 +152,7 @@ impl Registry {
             tracing::error!(
                 shard = shard.shard.id.0,
                 error = &error as &dyn std::error::Error,
-                "a subtree's actor does not start again"
+                "cannot restart a subtree actor"
             );
         }
     }
@@ -176,7 +176,7 @@ impl Registry {
     #[cfg(test)]
     pub(crate) fn send_work(&self, shard: &Arc<Inner>, root: &SubtreeRoot, work: super::actor::Work) {
         let mut state = self.state.lock();
-        let subtree = state.subtree(shard, &self.limiter, root).expect("leads and has room");
+        let subtree = state.subtree(shard, &self.limiter, root).expect("a leader with capacity");
         assert!(subtree.actor.send_message(Message::Work(work)).is_ok(), "the actor runs");
     }
 }
@@ -213,13 +213,13 @@ impl State {
         match ActorRuntime::spawn_linked_instant(None, SubtreeActor, shard.clone(), supervisor.clone()) {
             Ok((actor, _)) => Ok(actor),
             Err(error) => {
-                tracing::error!(shard = shard.shard.id.0, %error, "a subtree's actor does not start");
-                Err(ShardError::busy("the subtree does not start"))
+                tracing::error!(shard = shard.shard.id.0, %error, "cannot start a subtree actor");
+                Err(ShardError::busy("cannot start the subtree's actor"))
             }
         }
     }
 
-    /// Removes idle actors if the maximum is reached: requests to names that do not exist need an actor, too.
+    /// Evicts idle actors if the limit is reached, because even requests to nonexistent names create actors.
     fn make_room(&mut self, shard: &Inner, limiter: &AdmissionLimiter<Slot>) -> Result<(), ShardError> {
         if self.subtrees.len() < shard.config.subtrees_max {
             return Ok(());

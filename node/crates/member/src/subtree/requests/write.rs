@@ -1,4 +1,4 @@
-//! A write, from the actor's mailbox to the log.
+//! The write path, from the actor's mailbox to the log.
 
 use super::{
     authorise::{self, CheckOutcome, Leases, Verdict},
@@ -33,9 +33,9 @@ pub struct Write {
     pub subtree: SubtreeRoot,
     /// The request.
     pub request: RequestPrimitive,
-    /// Id of the request. All zero: none, and a repetition counts as a second request.
+    /// Id of the request. All zeros means no id, so a retry counts as a new request.
     pub id: RequestId,
-    /// Facts about the members of the group that is written.
+    /// Verified information about the members, if the write targets a group.
     pub verified: Option<VerifiedMembers>,
     /// Time after which the write is not started.
     pub deadline: Instant,
@@ -57,14 +57,14 @@ pub(crate) struct Job {
     pub(crate) reply: Reply,
 }
 
-/// The answer callback of a write. If it is dropped unused, it answers with an error.
+/// The response callback of a write. If it is dropped unused, it responds with an error.
 pub(crate) struct Reply {
     shard: Arc<Inner>,
     answer: Option<Answer>,
-    /// True once the actor has started to work on it.
+    /// True once the actor has started processing the write.
     begun: bool,
     proposed: bool,
-    /// Permit, held until the answer.
+    /// The admission permit, held until the response.
     pub(crate) permit: Option<Permit<Slot>>,
 }
 
@@ -87,7 +87,7 @@ impl Drop for Reply {
         } else if let Err(error) = self.shard.may_serve() {
             error
         } else {
-            ShardError::busy("interrupted")
+            ShardError::busy("the write was interrupted before it was proposed")
         }));
     }
 }
@@ -103,14 +103,14 @@ impl Job {
         Job { subtree, request, id, verified, arrived, deadline, leases, trace, reply }
     }
 
-    /// Authorises and proposes the write, or answers at once. Does not wait.
+    /// Authorizes and proposes the write, or responds immediately. Does not wait.
     pub(crate) fn perform(self, shard: &Arc<Inner>) {
         if let Err(error) = shard.may_serve() {
             return self.reply.answer(Err(error));
         }
         if self.deadline <= Instant::now() {
             shard.metrics.refused.late.inc();
-            return self.reply.answer(Err(ShardError::busy("not begun before the deadline")));
+            return self.reply.answer(Err(ShardError::busy("the deadline expired before the write started")));
         }
         let Job { subtree, request, id, verified, arrived, deadline, leases, trace, mut reply } = self;
         reply.begun = true;
@@ -120,7 +120,7 @@ impl Job {
         } else {
             Ok(Decision::Elsewhere)
         };
-        // Release the view first: an answer callback or a proposal may do anything.
+        // Release the view first, because a response callback or a proposal may run arbitrary code.
         drop(view);
         match decision {
             Ok(Decision::Known(recorded)) => reply.answer(Ok(recorded)),
@@ -178,7 +178,7 @@ impl Job {
         }
     }
 
-    /// Fetches a missing right and returns to the actor as a message.
+    /// Fetches a missing accessRight, then sends the job back to the actor.
     async fn fetch(mut self, shard: Arc<Inner>, source: Source) {
         let fetched = tokio::time::timeout_at(self.deadline.into(), shard.rights.fetch(&source)).await;
         match fetched {
@@ -191,17 +191,17 @@ impl Job {
                 tracing::debug!(
                     shard = shard.shard.id.0,
                     error = &error as &dyn std::error::Error,
-                    "no right"
+                    "cannot fetch an accessRight"
                 );
-                self.reply.answer(Err(ShardError::busy("an access right cannot be had now")));
+                self.reply.answer(Err(ShardError::busy("cannot fetch an accessRight")));
             }
-            Err(_) => self.reply.answer(Err(ShardError::busy("an access right did not come in time"))),
+            Err(_) => self.reply.answer(Err(ShardError::busy("timed out fetching an accessRight"))),
         }
     }
 }
 
 enum Decision {
-    /// Applied before: the recorded reply.
+    /// The write was already applied; this is its recorded response.
     Known(Bytes),
     Answer(ResponsePrimitive),
     /// The subtree has moved to another shard.
@@ -210,7 +210,7 @@ enum Decision {
     Missing(Source, Box<RequestPrimitive>),
 }
 
-/// Supplies the reply that a deliberately planted bug acknowledges without having one.
+/// Fabricates the response for a deliberately injected bug that acknowledges a write without having one.
 fn acknowledgement(reply: Bytes) -> Bytes {
     if reply.is_empty() && planted::has(Bug::AcknowledgesWhenStale) {
         return convert::response_to_bytes(&ResponsePrimitive::status(StatusCode::Ok));
@@ -252,7 +252,7 @@ fn decide(
         CheckOutcome::Refused(refusal) => return Ok(Decision::Answer(refusal.into())),
         CheckOutcome::Missing(source) => return Ok(Decision::Missing(source, Box::new(request))),
     }
-    // An UPDATE of oneM2M leaves announceTo as it is.
+    // A oneM2M UPDATE leaves announceTo unchanged.
     if request.onem2m.is_none() || request.method != Method::Update {
         match authorise::announcement(shard, view, &mut request, &mut admission, leases, arrived)? {
             CheckOutcome::Done => {}
@@ -260,7 +260,8 @@ fn decide(
             CheckOutcome::Missing(path) => return Ok(Decision::Missing(path, Box::new(request))),
         }
     }
-    // The desk has rejected requests that depend on the feature; these are ordinary creates of a contentInstance.
+    // The router has already rejected requests that depend on the feature; the remaining ones are ordinary
+    // contentInstance creates.
     if request.readings.is_some() && !shard.group.uses(Feature::Readings) {
         request.readings = None;
     }

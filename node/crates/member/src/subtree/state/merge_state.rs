@@ -1,15 +1,16 @@
-//! The transfer of all slots of a shard to the one below it, in entries of both logs, each of which is a limited step.
+//! Shard merge: transfers all slots of a shard to the shard below it. The merge runs as bounded steps, which are
+//! entries in the logs of both shards.
 //!
-//! Records under a slot stay where they are. The upper shard is closed first: from that entry on it answers nothing, and
-//! its state no longer changes. When that is on the disks of all its replicas, each replica of the lower shard finds the
-//! same closed shard on its node, and copies the shard's own records (the index, expiry times, queues, recorded replies)
-//! to its number. With the last of them the lower shard has the slots.
+//! Records under a slot stay where they are. The upper shard is closed first: from that entry on, it serves no requests
+//! and its state no longer changes. Once the entry is durable on all its replicas, each replica of the lower shard
+//! finds the same closed shard on its node, and copies that shard's own records (the index, expiry times, queues,
+//! recorded replies) to its own shard id. With the last record, the lower shard owns the slots.
 //!
 //! ```text
 //! upper shard: open -> closed -> removed        lower shard: taking -> taken
 //! ```
 //!
-//! Until then the lower shard does not see the copied records, because they belong to slots that it does not have.
+//! Until then the lower shard does not see the copied records, because they belong to slots that it does not own.
 //!
 //! Invariants: the effect of a step depends only on the states of the two shards, of which the upper one is the same on
 //! all nodes; a repeated step of an earlier merge has no effect.
@@ -35,7 +36,7 @@ use banyan_storage::{Batch, GroupState};
 use bytes::Bytes;
 use std::time::Duration;
 
-/// Time for another replica to take over the leadership.
+/// Timeout for another replica to take over the leadership.
 const NEW_TERM_WITHIN: Duration = Duration::from_secs(1);
 
 impl Territory {
@@ -45,15 +46,15 @@ impl Territory {
 }
 
 impl ShardHandle {
-    /// Returns how far this replica is with merges.
+    /// Returns this replica's merge progress.
     pub fn merge_progress(&self) -> MergeProgress {
         self.inner.owned_slots.now().merge_progress()
     }
 
-    /// Takes a step of a merge and returns the resulting progress. A repeated step has no effect.
+    /// Executes a merge step and returns the resulting progress. Steps are idempotent.
     ///
     /// # Errors
-    /// [`ShardError`]; only the leader can do it.
+    /// [`ShardError`], for example if this replica is not the leader.
     pub async fn merge(&self, MergeStep { since, kind }: MergeStep) -> Result<MergeProgress, ShardError> {
         let before = self.merge_progress();
         let step = v1::MergeStep { since, kind: Some(kind.into()) };
@@ -72,7 +73,8 @@ impl ShardHandle {
         Ok(progress)
     }
 
-    /// Has a leader begin anew, who reads all queues, expiry times and subscriptions: now there are more of them.
+    /// Forces a new term, so that the leader rereads all queues, expiry times and subscriptions, including the merged
+    /// ones.
     async fn begin_new_term(&self) {
         let group = self.group();
         let term = group.leadership().borrow().term;
@@ -128,7 +130,8 @@ struct Takeover<'a> {
 impl Takeover<'_> {
     fn step(&self, territory: &Territory, batch: &mut Batch) -> Result<Territory, ViewError> {
         let mut next = territory.clone();
-        // First remove the remaining records of an earlier split: some have the keys of those that come now.
+        // First remove the leftover records of an earlier split, because some have the same keys as the incoming
+        // records.
         if let Some(SplitState { child, at, step: Step::Removing(to) }) = &territory.parting {
             let step = self.own.remove(territory, to, batch)?;
             next.parting = step.map(|step| SplitState { child: *child, at: *at, step });
@@ -142,7 +145,7 @@ impl Takeover<'_> {
         for (bytes, keeper, value) in records {
             match keeper {
                 RecordOwner::Slot(slot) if self.closed.has(slot) => self.put(&bytes, value, batch),
-                // It was left over from a split.
+                // The record is left over from a split.
                 RecordOwner::Slot(_) => {}
                 RecordOwner::Both => self.take_answer(bytes, value, batch)?,
                 RecordOwner::Shard => self.take_total(&bytes, value, batch)?,
@@ -162,8 +165,8 @@ impl Takeover<'_> {
         batch.put(view::physical(self.own.shard, Space::Shard, bytes), value, false);
     }
 
-    /// Takes over a recorded reply, or the state of a session. Both shards may know the session, one of them from before a
-    /// split: what its client has confirmed to either does not return.
+    /// Takes over a recorded reply or a session's state. Both shards may know the session, one of them from before a
+    /// split. A reply that the client has acknowledged to either shard is not restored.
     fn take_answer(&self, bytes: Vec<u8>, value: Bytes, batch: &mut Batch) -> Result<(), ViewError> {
         let key = Key { space: Space::Shard, bytes };
         let session = key.as_reply().map_or_else(|| Key::number(&key.bytes), |(session, _)| Some(session));
@@ -194,7 +197,7 @@ impl Takeover<'_> {
         Ok(())
     }
 
-    /// Adds a total of the other shard, or passes on what it had to tell sclBase's subtree.
+    /// Adds one of the other shard's totals to this shard's, or takes over its pending message to sclBase's subtree.
     fn take_total(&self, bytes: &[u8], value: Bytes, batch: &mut Batch) -> Result<(), ViewError> {
         let key = Key { space: Space::Shard, bytes: bytes.to_vec() };
         match convert::record_from_bytes(value) {
@@ -219,7 +222,7 @@ impl Takeover<'_> {
         }
     }
 
-    /// Appends the newest message of a queue to the own queue: it says as much as all before it.
+    /// Appends the newest message of a queue to this shard's queue. It supersedes all earlier messages.
     fn take_message(&self, mut entry: OutboxEntry, batch: &mut Batch) -> Result<(), ViewError> {
         let counter = Key::outbox_next(&entry.queue);
         let next = |work: &Work<'_>| match work.record(&counter)? {
@@ -238,7 +241,7 @@ impl Takeover<'_> {
         Ok(())
     }
 
-    /// Time must not go back for the records of either shard.
+    /// Adopts the later of both shards' times, so that time never goes backward for the records of either.
     fn take_time(&self, batch: &mut Batch) -> Result<(), ViewError> {
         let newest = |work: &Work<'_>| {
             let key = view::newest_key(work.shard);
@@ -257,8 +260,8 @@ impl Takeover<'_> {
         Ok(())
     }
 
-    /// Returns the shards that accepted the asynchronous requests of both. The numbers of the two may be the same, so
-    /// those of the other shard are told apart by their slots.
+    /// Returns the shards that accepted the asynchronous requests of both shards. Request numbers may collide, so the
+    /// other shard's requests are distinguished by their slots.
     fn acceptors(&self, territory: &Territory) -> Result<Vec<Acceptor>, ViewError> {
         let kept = |work: &Work<'_>| work.kept(&Key::kept_of_shard()).map(Option::unwrap_or_default);
         let own = kept(&self.own)?;

@@ -1,9 +1,10 @@
-//! The oldest instances of full containers, read before they are needed.
+//! A read-ahead cache of the oldest instances of full containers.
 //!
-//! A create in a full container removes the oldest instance and needs the next one, which the following create removes. One
-//! search in the state finds both. If they are used up, the next search reads twice as many.
+//! A create in a full container removes the oldest instance and needs the next one, which the following create removes.
+//! One scan of the state finds both. When the cached instances are used up, the next scan reads twice as many.
 //!
-//! Only changes read here. What they write is forgotten before the commit, so that each instance is as in the state.
+//! Only writes use this cache. The instances that they change are invalidated before the commit, so that the cache
+//! always matches the state.
 
 use super::read_cache::RECORD_BYTES_MAX;
 use bytes::Bytes;
@@ -11,10 +12,10 @@ use lru::LruCache;
 use parking_lot::Mutex;
 use std::mem;
 
-/// Numbers of instances that the first search reads, and the last one.
+/// Number of instances that the first scan reads. Later scans read up to `MOST`.
 const FIRST: usize = 2;
 const MOST: usize = 16;
-/// Maximum size of all instances. Beyond it, those that were used least recently are evicted.
+/// Maximum total size of the cached instances. Above it, the least recently used ones are evicted.
 const BYTES_MAX: usize = 512 << 10;
 
 #[derive(Default)]
@@ -38,7 +39,7 @@ impl Default for Cache {
 pub(crate) enum Lookup {
     /// The instance, as it is stored.
     Instance(Bytes),
-    /// Nothing. This many instances from here on should be read.
+    /// A cache miss. The caller should read this many instances, starting at the key.
     Unread(usize),
 }
 
@@ -47,7 +48,7 @@ impl OldestInstances {
         self.cache.lock().by_key.get(key).cloned().unwrap_or(Lookup::Unread(FIRST))
     }
 
-    /// Keeps what a search for `wanted` instances found.
+    /// Caches the result of a scan for `count` instances.
     pub(crate) fn keep(&self, read: Vec<(Vec<u8>, Bytes)>, count: usize) {
         let mut cache = self.cache.lock();
         if let Some(next) = read.last().filter(|_| read.len() == count).and_then(|(last, _)| after(last)) {
@@ -60,7 +61,7 @@ impl OldestInstances {
         }
     }
 
-    /// Forgets an instance that changes.
+    /// Invalidates an instance that is about to change.
     pub(crate) fn forget(&self, key: &[u8]) {
         self.cache.lock().take(key);
     }
@@ -114,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn more_is_read_while_all_is_used() {
+    fn the_read_ahead_grows_while_all_instances_are_used() {
         let oldest = OldestInstances::default();
         let mut next = 0;
         let mut searches = Vec::new();
@@ -130,11 +131,11 @@ mod tests {
         }
         assert_eq!(searches, [2, 4, 8, 16, 16]);
         assert_eq!(oldest.get(&key(next)), Lookup::Unread(MOST));
-        assert_eq!(oldest.cache.lock().by_key.len(), 7, "instances 40 to 45, and where to go on");
+        assert_eq!(oldest.cache.lock().by_key.len(), 7, "instances 40 to 45, and the position of the next scan");
     }
 
     #[test]
-    fn what_is_kept_has_a_limit() {
+    fn the_cache_size_is_bounded() {
         let oldest = OldestInstances::default();
         oldest.keep(instances(0, 2, RECORD_BYTES_MAX + 1), 2);
         assert_eq!(oldest.get(&key(0)), Lookup::Unread(FIRST), "too large");

@@ -1,13 +1,13 @@
-//! A cache of what requests need repeatedly, so that they do not have to read from disk: the container of every create
-//! and its accessRight, decoded; the absence of records; and the ids of answered requests.
+//! A cache that spares requests repeated disk reads. It holds decoded resources (the container of every create and its
+//! accessRight), the absence of records, and the ids of completed requests.
 //!
-//! The disk is not slow, but the background writer locks it for milliseconds, and every read of a key that is not in
-//! memory waits for that.
+//! The disk is not slow, but the background writer locks it for milliseconds, which blocks every read of a key that is
+//! not in memory.
 //!
-//! A view finds here exactly the content of its own state, never an older or newer one: keys that a batch changes are
-//! excluded from before the commit until after it ([`ReadCache::shut`], [`ReadCache::open`]). The cache is filled then, and by
-//! existing views, during which nothing is committed. For replies the cache only reports absence; if a reply is missing here,
-//! its request merely costs a second proposal, which `apply` recognises.
+//! The cache always matches the state of the view that reads it: keys that a batch changes are excluded from before the
+//! commit until after it ([`ReadCache::shut`], [`ReadCache::open`]). The cache is filled after a commit, and by live
+//! views, during which nothing is committed. For replies, the cache only reports absence. If it misses a reply, the
+//! request merely costs a second proposal, which `apply` deduplicates.
 
 use super::oldest::OldestInstances;
 use banyan_model::record::Record;
@@ -20,7 +20,7 @@ use std::{
     sync::Arc,
 };
 
-/// Maximum number of records. A full cache evicts the one that was used least recently.
+/// Maximum number of records. A full cache evicts the least recently used one.
 const RECORDS_MAX: NonZeroUsize = NonZeroUsize::new(8_192).unwrap();
 /// Maximum size of a cached record; larger ones are read each time.
 pub(crate) const RECORD_BYTES_MAX: usize = 16 << 10;
@@ -31,8 +31,8 @@ const REPLIES_MAX: usize = 262_144;
 /// Changes that a batch makes to cached data.
 #[derive(Default)]
 pub(crate) struct ChangedData {
-    /// Physical keys of records, and what stands there afterwards: `Some(None)` for nothing, `None` for a record that is too
-    /// large to be kept.
+    /// Physical keys of records, and their new values: `Some(None)` for a deletion, `None` for a record that is too
+    /// large to cache.
     pub(crate) records: Vec<(Vec<u8>, CachedRecord)>,
     /// Session, sequence, and whether the reply exists afterwards.
     pub(crate) replies: Vec<(u64, u64, bool)>,
@@ -50,7 +50,7 @@ pub(crate) struct ReadCache {
 struct State {
     /// Records by physical key.
     records: LruCache<Vec<u8>, Option<Arc<Record>>>,
-    /// Keys that are changing, and what they will have.
+    /// Keys that are being changed, and their new values.
     shut: HashMap<Vec<u8>, CachedRecord>,
     /// For sessions whose replies have been read: all sequences with a reply.
     replies: LruCache<u64, HashSet<u64>>,
@@ -59,12 +59,12 @@ struct State {
 }
 
 impl ReadCache {
-    /// Returns the record of a key, `Some(None)` if there is none; `None` if the cache does not know.
+    /// Returns the record for a key: `Some(None)` if it does not exist, `None` on a cache miss.
     pub(crate) fn get(&self, key: &[u8]) -> CachedRecord {
         self.state.lock().records.get(key).cloned()
     }
 
-    /// Stores a record, or its absence, found by an existing view.
+    /// Caches a record, or its absence, that a live view has read.
     pub(crate) fn learn(&self, key: Vec<u8>, record: Option<Arc<Record>>) {
         let mut state = self.state.lock();
         if !state.shut.contains_key(&key) {
@@ -77,7 +77,7 @@ impl ReadCache {
         self.state.lock().replies.get(&session).map(|replies| !replies.contains(&sequence))
     }
 
-    /// Stores all replies of a session, found by an existing view.
+    /// Caches all replies of a session that a live view has read.
     pub(crate) fn learn_replies(&self, session: u64, replies: HashSet<u64>) {
         let mut state = self.state.lock();
         state.replies_count += replies.len();
@@ -91,14 +91,14 @@ impl ReadCache {
     pub(crate) fn shut(&self, touched: ChangedData) {
         let mut state = self.state.lock();
         for (key, record) in touched.records {
-            // What nobody has read yet may never be read.
+            // Cache the new value only if the old one was cached; otherwise it may never be read.
             let is_wanted = matches!(state.records.pop(&key), Some(Some(_)));
             state.shut.insert(key, record.filter(|_| is_wanted));
         }
         state.changing.extend(touched.replies);
     }
 
-    /// Admits the excluded data again after the change.
+    /// Makes the excluded data available again after the change.
     pub(crate) fn open(&self) {
         let mut state = self.state.lock();
         for (key, record) in mem::take(&mut state.shut) {
@@ -138,7 +138,8 @@ impl Default for State {
 }
 
 impl State {
-    /// Evicts the least recently used sessions until the limits hold. The last one stays, or it would be read for each request.
+    /// Evicts the least recently used sessions until the limits are met. The last session stays, because it would
+    /// otherwise be reread for each request.
     fn evict_replies(&mut self) {
         while (self.replies.len() > SESSIONS_MAX
             || (self.replies_count > REPLIES_MAX && self.replies.len() > 1))
@@ -158,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_batch_changes_is_unknown_until_the_batch_is_visible() {
+    fn changed_keys_miss_the_cache_until_the_batch_is_visible() {
         let key = vec![1];
         for (before, written, after) in [
             (Some(pointer(1)), Some(pointer(2)), Some(pointer(2))),
@@ -174,14 +175,14 @@ mod tests {
             read_cache.shut(ChangedData { records: vec![(key.clone(), written)], ..ChangedData::default() });
             assert!(read_cache.get(&key).is_none());
             read_cache.learn(key.clone(), pointer(1));
-            assert!(read_cache.get(&key).is_none(), "a view of before the commit must not bring it back");
+            assert!(read_cache.get(&key).is_none(), "a view from before the commit must not bring it back");
             read_cache.open();
             assert_eq!(read_cache.get(&key), after);
         }
     }
 
     #[test]
-    fn a_full_cache_evicts_only_what_was_used_least_recently() {
+    fn a_full_cache_evicts_only_the_least_recently_used_entries() {
         let read_cache = ReadCache::default();
         let key = |number: usize| number.to_be_bytes().to_vec();
         for number in 0..=RECORDS_MAX.get() {
@@ -196,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn replies_come_and_go_with_the_batches_of_sessions_that_were_read() {
+    fn batches_update_the_replies_of_cached_sessions_only() {
         let read_cache = ReadCache::default();
         assert_eq!(read_cache.is_unanswered(7, 1), None);
         read_cache.learn_replies(7, HashSet::from([1, 2]));
@@ -208,6 +209,6 @@ mod tests {
         read_cache.open();
         let seen = [1, 2, 3].map(|sequence| read_cache.is_unanswered(7, sequence));
         assert_eq!(seen, [Some(true), Some(false), Some(false)]);
-        assert_eq!(read_cache.is_unanswered(8, 1), None, "a session that was not read is not known in part");
+        assert_eq!(read_cache.is_unanswered(8, 1), None, "a session is never partially cached");
     }
 }

@@ -1,7 +1,7 @@
 //! The state machine of a shard: decodes commands, applies them on top of the changes staged by the batch, and encodes
 //! the result.
 //!
-//! The leader decodes even the commands that it proposed itself; keeping them until they are applied would avoid that.
+//! The leader decodes even the commands that it proposed itself; caching them until they are applied would avoid that.
 
 use super::{
     merge_state,
@@ -49,13 +49,14 @@ struct AppliedState {
     newest: Option<Timestamp>,
     /// Effects of the last batch, until it is visible.
     effects: Vec<Effect>,
-    /// New instances in the last batch, until it is visible. Keeps its memory, because nearly all entries have some.
+    /// New instances in the last batch, until it is visible. The allocation is reused, because nearly all entries
+    /// create instances.
     arrivals: Vec<NewInstances>,
     /// Slots of the shard after the last batch, until it is visible.
     territory: Option<Territory>,
     /// True if the last batch took over records of another shard, until it is visible.
     has_taken: bool,
-    /// Reason why the slots or the time in the state cannot be read: then no entry can be applied to it.
+    /// Reason why the slots or the time cannot be read from the state. If set, no entry can be applied.
     unreadable: Option<String>,
 }
 
@@ -81,8 +82,8 @@ impl ShardReplica {
         bytes: Bytes,
     ) -> Result<Bytes, String> {
         let mut command: Command = convert::command_from_bytes(bytes).map_err(|error| with_causes(&error))?;
-        // The subtree moved to another shard before this entry, or will: the client has to send the request there, with
-        // the same id.
+        // The subtree moved to another shard before this entry, or is about to. The client must resend the request
+        // there with the same id.
         let slot = command.operation.slot();
         if staged.below().is_closed() || slot.is_some_and(|slot| !staged.below().answers_for(slot)) {
             return Ok(Bytes::from_static(ELSEWHERE));
@@ -129,7 +130,7 @@ impl ShardReplica {
         let next = next.map_err(|error| Stop { reason: with_causes(&error), command: Some(0) })?;
         let mut applied = self.applied.lock();
         if part.merge.is_some() && next.is_some() {
-            // The time of the other shard may be newer.
+            // The other shard's time may be newer.
             (applied.has_taken, applied.newest) = (true, None);
         }
         applied.territory = next;
@@ -160,8 +161,8 @@ impl Replica for ShardReplica {
             let entry = convert::entry_from_bytes(only.clone());
             match entry.map_err(|error| Stop::at(0, with_causes(&error)))? {
                 Entry::Part(part) => return self.part(&part, batch),
-                // The entry is marked as a split step and is none: this release never writes that.
-                Entry::Command(_) => return Err(Stop::at(0, "a step of giving slots away is none")),
+                // The entry is marked as a split step but holds a command. This release never writes such an entry.
+                Entry::Command(_) => return Err(Stop::at(0, "entry is marked as a split step but holds a command")),
             }
         }
         let mut applied = self.applied.lock();
@@ -201,7 +202,7 @@ impl Replica for ShardReplica {
             let AppliedState { newest, effects, arrivals, territory, has_taken, .. } =
                 &mut *self.applied.lock();
             if mem::take(has_taken) {
-                // It does not know the replies that have come.
+                // The cache does not know the replies that the merge has copied.
                 self.read_cache.clear();
             } else {
                 self.read_cache.open();
@@ -211,7 +212,7 @@ impl Replica for ShardReplica {
         if let Some(territory) = territory
             && self.owned_slots.set(territory)
         {
-            tracing::info!(shard = self.shard.0, "slots went to another shard");
+            tracing::info!(shard = self.shard.0, "slots moved to another shard");
             self.signals.parted();
         }
         match newest.map_or_else(|| self.stored_time(), Ok) {

@@ -1,23 +1,24 @@
-//! The transfer of slots from a shard to a new one, in entries of its log, each of which is a limited step.
+//! Shard split: transfers slots from a shard to a new one. The split runs as bounded steps, which are entries in the
+//! shard's log.
 //!
 //! Records under a slot stay where they are. The shard's own records (the index, expiry times, queues, recorded
-//! replies) are stored under its number, and those that the new shard needs are copied to the new shard's number while
-//! requests continue; a change to a copied record is made in both places. Then one entry completes the transfer: after
-//! it, the slots belong to the new shard, whose initial state is complete on every replica that has applied the entry,
-//! in the same batch. The old shard's remaining copies are removed afterwards.
+//! replies) are stored under its shard id. Those that the new shard needs are copied to the new shard's id while
+//! requests continue, and a change to a copied record is made in both places. One cutover entry then completes the
+//! transfer: after it, the slots belong to the new shard. The same batch completes the new shard's initial state on
+//! every replica that applies the entry. The old shard's remaining copies are removed afterwards.
 //!
 //! ```text
 //! copying -> copied -> parted -> removing -> done
 //! ```
 //!
-//! A request behind the parting entry is not applied, and is answered with [`ELSEWHERE`]. Both shards receive the
-//! recorded replies, so a repeated request that was applied here gets the same reply from the new shard.
+//! A request that follows the cutover entry is not applied, and gets the response [`ELSEWHERE`]. Both shards have the
+//! recorded replies, so a retry of a request that was applied here gets the same reply from the new shard.
 //!
-//! The leader that proposes the parting entry stops answering for those slots at once: before it applies the entry
-//! itself, other replicas may have applied it, and the new shard may have accepted a write.
+//! The leader stops serving the moving slots as soon as it proposes the cutover entry, because other replicas may apply
+//! the entry first, and the new shard may then accept a write.
 //!
 //! Invariants: the effect of a step depends only on the state, because it is applied in its own batch; the shard is not
-//! copied to other nodes until it is certain that the new one has a majority (`Territory::is_whole`).
+//! copied to other nodes until the new shard is certain to have a quorum (`Territory::is_whole`).
 
 use super::{
     territory::{Acceptor, SplitState, Step, Territory, goes},
@@ -58,10 +59,10 @@ impl Territory {
 }
 
 impl ShardHandle {
-    /// Takes a step of the transfer and returns the resulting progress. A repeated step has no effect.
+    /// Executes a split step and returns the resulting progress. Steps are idempotent.
     ///
     /// # Errors
-    /// [`ShardError`]; only the leader can do more than look.
+    /// [`ShardError`]. Every step except `SplitStep::Look` requires the leader.
     pub async fn split(&self, step: SplitStep) -> Result<SplitProgress, ShardError> {
         let part = |PlannedSplit { child, at }: PlannedSplit| v1::Part {
             child: child.0,
@@ -154,7 +155,7 @@ const MEASURED_BYTES: u64 = 1 << 20;
 /// Pause after each view, so that others can use the disk.
 const PAUSE: Duration = Duration::from_millis(2);
 
-/// Returns the octets stored under a shard's slots, and their distribution.
+/// Returns the number of bytes stored under a shard's slots, and their distribution.
 pub(crate) fn measure(state: &GroupState, territory: &Territory) -> Result<(u64, SlotHistogram), ViewError> {
     let (mut from, to) = view::slots(territory.first, territory.last);
     let mut share = SlotHistogram::new(territory.first, territory.last);
@@ -183,12 +184,13 @@ pub(crate) fn measure(state: &GroupState, territory: &Territory) -> Result<(u64,
 pub(super) struct Work<'a> {
     pub(super) shard: ShardId,
     pub(super) state: &'a ReadView<'a>,
-    /// Maximum number of records and octets in a step.
+    /// Maximum number of records and bytes in a step.
     pub(super) maxima: (u32, u64),
 }
 
 impl Work<'_> {
-    /// Visits the shard's own records after `from`, as many as one step may; returns the last key if there are more.
+    /// Visits the shard's own records after `from`, up to the limits of one step. Returns the last key if there are
+    /// more.
     pub(super) fn look(
         &self,
         from: &[u8],
@@ -272,7 +274,7 @@ impl Work<'_> {
         let all = Key::kept_of_shard();
         let totals = self.kept(&all)?;
         let mut acceptors = territory.acceptors.clone();
-        // Requests that are accepted from now on get other numbers than those that move along.
+        // Requests accepted from now on get different numbers from those that move to the new shard.
         let next = totals.map_or(0, |totals| totals.next);
         acceptors.push(Acceptor { from: next, shard: *child, slots: None });
         let of_child = Shard::founded(*child, *at, territory.last, Vec::new());
@@ -288,8 +290,8 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// Counts the asynchronous requests that move along, and among them those stored for other SCLs. The settings limit
-    /// their number in one shard.
+    /// Counts the asynchronous requests that move to the new shard, and among them those stored for other SCLs. The
+    /// settings limit their number per shard.
     fn count(
         &self,
         child: ShardId,
@@ -326,7 +328,7 @@ impl Work<'_> {
         Ok((all, stored))
     }
 
-    /// Writes a total for both shards.
+    /// Divides a total between the two shards.
     fn share(&self, key: &Key, kept: RequestTotals, gone: RequestTotals, child: ShardId, batch: &mut Batch) {
         let entries = kept.entries.saturating_sub(gone.entries);
         let rest =

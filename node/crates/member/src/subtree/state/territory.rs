@@ -1,8 +1,8 @@
 //! The slots that a shard owns according to its own log, and the progress of a split or merge.
 //!
-//! The directory says which slots a shard should own, but a replica must follow its log: a replica that is behind still
-//! applies entries from the time when the shard had more slots. Nothing is stored for a shard that was never split: it
-//! has its original slots.
+//! The cluster metadata specifies which slots a shard should own, but a replica must follow its log, because a lagging
+//! replica still applies entries from when the shard had more slots. Nothing is stored for a shard that was never
+//! split; it has its original slots.
 
 use super::view::{self, ViewError};
 use banyan_model::{
@@ -31,9 +31,10 @@ pub(crate) struct Territory {
     /// Shards that accepted the asynchronous requests, in ascending order of the request numbers.
     pub(crate) acceptors: Vec<Acceptor>,
     pub(crate) parting: Option<SplitState>,
-    /// Set if the shard is closed because it goes into another one: the epoch of the directory that planned it.
+    /// Set if the shard is closed because it is being merged into another one: the metadata epoch that planned the
+    /// merge.
     pub(crate) closed_since: Option<u64>,
-    /// The epoch that planned the last merge by which the shard got slots; 0: there was none.
+    /// The epoch that planned the last merge in which the shard gained slots, or 0 if there was none.
     pub(crate) taken_since: u64,
     /// The closed shard whose records are being taken over.
     pub(crate) taking: Option<Taking>,
@@ -44,11 +45,11 @@ pub(crate) struct Territory {
 pub(crate) struct Acceptor {
     pub(crate) from: u64,
     pub(crate) shard: ShardId,
-    /// Set if it accepted only those of these slots, which came from another shard.
+    /// Set if the shard accepted only the requests in these slots, which came from another shard.
     pub(crate) slots: Option<(Slot, Slot)>,
 }
 
-/// A takeover of another shard's records, which are copied up to this key.
+/// A takeover of another shard's records, which are copied up to `copied_to`.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Taking {
     pub(crate) shard: ShardId,
@@ -59,7 +60,7 @@ pub(crate) struct Taking {
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct SplitState {
     pub(crate) child: ShardId,
-    /// Its first slot.
+    /// The new shard's first slot.
     pub(crate) at: Slot,
     pub(crate) step: Step,
 }
@@ -159,7 +160,7 @@ impl Territory {
         territory.encode_to_vec()
     }
 
-    /// Returns true if the shard has a slot and answers for it.
+    /// Returns true if the shard owns a slot and serves it.
     pub(crate) fn holds(&self, slot: Slot) -> bool {
         self.closed_since.is_none() && self.has(slot)
     }
@@ -195,32 +196,34 @@ impl Territory {
             let goes = is_copied && goes(RecordOwner::of(bytes)?, *at);
             return goes.then(|| (view::physical(*child, Space::Shard, bytes), value.cloned()));
         }
-        // The copying may already have passed this new request, so it is noted separately.
+        // The copy may already have passed this new request's key, so the request is recorded separately.
         let place = key::place_by(bytes).filter(|place| place.slot() >= *at)?;
         Some((view::place_key(*child, &Key::deferred(&place)), Some(Bytes::new())))
     }
 
-    /// Returns true if the shard may have records that belong to another shard, still or already.
+    /// Returns true if the shard may have records that belong to another shard, left over from a split or copied for a
+    /// merge.
     pub(crate) fn has_leftovers(&self) -> bool {
         let step = self.parting.as_ref().map(|parting| &parting.step);
         self.taking.is_some() || matches!(step, Some(Step::Parted | Step::Removing(_)))
     }
 
-    /// Returns true if a copy of this shard's state is complete. It is not while the initial state of a new shard
-    /// exists only on this shard's replicas: a replica that skipped the parting entry by receiving a copy would lack
-    /// it. Nor is it while another shard is being taken over: the rest of its records is in none of this shard's ranges.
+    /// Returns true if a snapshot of this shard's state would be complete. It is incomplete while a new shard's initial
+    /// state exists only on this shard's replicas, because a replica that skipped the cutover entry by installing the
+    /// snapshot would lack that state. It is also incomplete during a merge, when the other shard's remaining records
+    /// are outside this shard's ranges.
     pub(crate) fn is_whole(&self) -> bool {
         self.taking.is_none() && !self.is_parting()
     }
 
-    /// Returns true while a part of the slots is on its way to a new shard.
+    /// Returns true while some of the slots are being transferred to a new shard.
     pub(crate) fn is_parting(&self) -> bool {
         let step = self.parting.as_ref().map(|parting| &parting.step);
         !matches!(step, None | Some(Step::Removing(_)))
     }
 }
 
-/// Returns true if one of the shard's own records is copied to a new shard that begins at this slot.
+/// Returns true if a shard-level record with this owner is copied to a new shard that starts at slot `at`.
 pub(crate) fn goes(keeper: RecordOwner, at: Slot) -> bool {
     match keeper {
         RecordOwner::Both => true,
@@ -241,10 +244,10 @@ const WRITES_MAX: u64 = 1 << 16;
 pub(crate) struct OwnedSlots {
     now: RwLock<Arc<Territory>>,
     writes: Mutex<Writes>,
-    /// First slot that this leader has proposed to transfer; 0: none. Other replicas may apply that entry earlier, and
-    /// from then on only the new shard may answer.
+    /// First slot that this leader has proposed to transfer, or 0 for none. Other replicas may apply that entry
+    /// earlier, and from then on only the new shard may serve the slots.
     closed: AtomicU64,
-    /// Notified when a shard on this node has released slots, or got some.
+    /// Notified when a shard on this node has lost or gained slots.
     parted: Arc<watch::Sender<u64>>,
 }
 
@@ -259,17 +262,17 @@ impl OwnedSlots {
         }
     }
 
-    /// Stops answering for the slots from `at` on.
+    /// Stops serving the slots from `at` on.
     pub(crate) fn close(&self, at: Slot) {
         self.closed.store(at.0, Ordering::Release);
     }
 
-    /// Answers for all slots again: every proposal has been applied, or never will be.
+    /// Resumes serving all slots. Every proposal must have been applied or have definitely failed.
     pub(crate) fn open(&self) {
         self.closed.store(0, Ordering::Release);
     }
 
-    /// Returns true if this leader may not answer for a slot any more.
+    /// Returns true if this leader may no longer serve a slot.
     pub(crate) fn is_closed(&self, slot: Slot) -> bool {
         let at = self.closed.load(Ordering::Acquire);
         at != 0 && at <= slot.0
@@ -295,7 +298,7 @@ impl OwnedSlots {
         self.now.read().clone()
     }
 
-    /// Sets the territory; returns true if the shard no longer answers for all slots that it had.
+    /// Sets the territory. Returns true if the shard no longer serves all of its previous slots.
     pub(crate) fn set(&self, next: Territory) -> bool {
         let mut now = self.now.write();
         let is_other = next.last != now.last;

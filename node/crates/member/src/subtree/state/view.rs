@@ -1,7 +1,7 @@
 //! The stored records of a shard, as the model reads them.
 //!
-//! A physical key is one octet for the space, then the group or the slot (8 octets, big endian), then the model's
-//! bytes. Raft's own keys begin with a different octet.
+//! A physical key is one byte for the space, then the group or the slot (8 bytes, big endian), then the model's key.
+//! Raft's own keys start with a different byte.
 
 use super::{
     oldest::Lookup,
@@ -29,13 +29,13 @@ const SHARD: u8 = 0;
 const SLOT: u8 = 1;
 const PREFIX_BYTES: usize = 9;
 
-/// Kind of the key that holds the newest applied time, below all kinds of the model. It makes sure that time never goes
-/// back in the state, whatever a new leader's clock says.
+/// Kind of the key that holds the newest applied time, below all kinds of the model. The key keeps time monotonic in
+/// the state, regardless of a new leader's clock.
 const NEWEST: u8 = 0;
 /// Kind of the key that holds the shard's slots, once it was split.
 const TERRITORY: u8 = 1;
-/// Kind of the keys that note places of asynchronous requests for a shard that does not exist yet, which counts them
-/// when it starts.
+/// Kind of the keys that record the paths of asynchronous requests for a shard that does not exist yet, so that the
+/// requests can be counted when it starts.
 const PLACE: u8 = 2;
 /// The lowest kind that the model may use.
 pub(crate) const FIRST_KIND: u8 = 3;
@@ -48,11 +48,11 @@ pub(crate) type SizedVisit<'a> = dyn FnMut(&[u8], Record, usize) -> ControlFlow<
 pub(crate) enum ViewError {
     #[error("storage failed")]
     Storage(#[from] Fatal),
-    #[error("the record under {key:02x?} cannot be read: {why}")]
+    #[error("cannot decode the record at key {key:02x?}: {why}")]
     Unreadable { key: Vec<u8>, why: ConversionError },
-    #[error("what raft keeps of the shard cannot be read: {0}")]
+    #[error("cannot read the shard's Raft state: {0}")]
     Raft(String),
-    #[error("the record under {key:02x?} is not what must stand there")]
+    #[error("the record at key {key:02x?} is missing or corrupt")]
     Corrupt { key: Vec<u8> },
 }
 
@@ -78,7 +78,7 @@ pub(crate) fn own_records(shard: ShardId, after: &[u8]) -> KeyRange {
     (physical(shard, Space::Shard, &from), of_group(shard).1)
 }
 
-/// Returns the key range of the places noted for a shard that does not exist yet.
+/// Returns the key range of the request paths recorded for a shard that does not exist yet.
 pub(crate) fn places(shard: ShardId) -> KeyRange {
     (physical(shard, Space::Shard, &[PLACE]), physical(shard, Space::Shard, &[PLACE + 1]))
 }
@@ -87,7 +87,7 @@ pub(crate) fn place_key(shard: ShardId, place: &Key) -> Vec<u8> {
     physical(shard, Space::Shard, &[&[PLACE], place.bytes.as_slice()].concat())
 }
 
-/// Returns the place in such a key.
+/// Returns the request path in a key made by `place_key`.
 pub(crate) fn noted_place(key: &[u8]) -> Option<Path> {
     key::place_by(key.get(PREFIX_BYTES + 1..)?)
 }
@@ -130,7 +130,7 @@ pub(crate) fn model_bytes(key: &[u8]) -> &[u8] {
     &key[PREFIX_BYTES..]
 }
 
-/// The state of a shard at one moment. No entry is applied while it exists: keep it short.
+/// The state of a shard at one moment. No entry is applied while the view exists, so keep it short-lived.
 ///
 /// Invariant: only slots of the shard are read, and other slots appear empty. Records of other slots may be in the same
 /// store, in whatever state this node's replicas are, so reading them would make decisions differ between nodes.
@@ -160,17 +160,19 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Returns true if the shard is closed, because it goes into another one.
+    /// Returns true if the shard is closed because it is being merged into another one.
     pub(crate) fn is_closed(&self) -> bool {
         self.territory.closed_since.is_some()
     }
 
-    /// Returns true if this shard is responsible for the slot. The map may say so earlier, while a merge takes place.
+    /// Returns true if this shard is responsible for the slot. During a merge, the shard map may assign the slot
+    /// earlier.
     pub(crate) fn answers_for(&self, slot: Slot) -> bool {
         self.territory.holds(slot)
     }
 
-    /// Returns true if one of the shard's own records belongs to another shard: one that it has left, or that comes.
+    /// Returns true if a shard-level record belongs to another shard, because it is left over from a split or was
+    /// copied for an unfinished merge.
     fn is_left_over(&self, space: Space, bytes: &[u8]) -> bool {
         let is_elsewhere = || match RecordOwner::of(bytes) {
             Some(RecordOwner::Slot(slot)) => !self.territory.holds(slot),
@@ -235,7 +237,7 @@ impl<'a> View<'a> {
         Ok(unanswered)
     }
 
-    /// Returns the record of a key, whose physical form the caller has.
+    /// Returns the record for a key whose physical form the caller has already computed.
     fn get_at(&self, key: &Key, physical: Vec<u8>) -> Result<Option<Record>, ViewError> {
         if !self.is_of_shard(key.space) {
             return Ok(None);
@@ -262,7 +264,7 @@ impl<'a> View<'a> {
         Ok(record)
     }
 
-    /// Like [`View::get_at`], without a copy of a cached record.
+    /// Like [`View::get_at`], but without cloning a cached record.
     fn inspect_at<T>(
         &self,
         key: &Key,
@@ -356,7 +358,7 @@ pub(crate) struct StagedView<'a> {
 }
 
 struct Change {
-    /// `None` if it was deleted.
+    /// `None` if the record was deleted.
     record: Option<Record>,
     /// True if the key does not exist in the view below.
     new: bool,
@@ -385,7 +387,7 @@ impl<'a> StagedView<'a> {
     }
 
     fn physical(&mut self, key: &Key, there: bool) -> Vec<u8> {
-        debug_assert!(self.below.is_of_shard(key.space), "{key:?} is not of {:?}", self.below.shard);
+        debug_assert!(self.below.is_of_shard(key.space), "{key:?} does not belong to {:?}", self.below.shard);
         if let Some((session, sequence)) = key.as_reply() {
             self.touched.replies.push((session, sequence, there));
         }

@@ -1,4 +1,4 @@
-//! A shard that is split and merged again while it is written to, compared with one that stays whole: in the end both hold
+//! Compares a shard that is split and merged again during writes with one that stays whole. In the end, both must hold
 //! the same records.
 
 #![allow(clippy::unwrap_used)]
@@ -16,7 +16,7 @@ use banyan_model::{
 use banyan_storage::Store;
 use rand::{SeedableRng, rngs::StdRng};
 
-/// The whole shard, and the one that was split from its like, each with a store of its own.
+/// An unsplit shard, and the two halves of an identical shard in a separate store.
 struct Pair {
     whole: One,
     old: One,
@@ -58,11 +58,11 @@ impl Pair {
             assert!(slot >= AT);
             reply = self.new.apply(&entry);
         }
-        // Nobody has the slots of a closed shard yet: its client tries again.
+        // No shard serves the slots of a closed shard yet, so the client retries.
         if reply == ELSEWHERE {
             self.requests -= 1;
         } else {
-            assert_eq!(reply, self.whole.apply(&entry), "an answer");
+            assert_eq!(reply, self.whole.apply(&entry), "the response");
         }
     }
 }
@@ -94,7 +94,7 @@ fn last_message(one: &One) -> Option<Timestamp> {
 }
 
 #[test]
-fn two_shards_become_what_the_whole_one_would_be() {
+fn a_merged_shard_equals_one_that_was_never_split() {
     for seed in 0..20 {
         let rng = &mut StdRng::seed_from_u64(seed);
         let folders = [(); 2].map(|()| tempfile::tempdir().unwrap());
@@ -103,7 +103,7 @@ fn two_shards_become_what_the_whole_one_would_be() {
         let mut pair = Pair::new(&stores, rng);
         (0..100).for_each(|_| pair.write(rng));
 
-        // The first attempt is given up, and a late repetition of its steps changes nothing.
+        // The first attempt is aborted, and late duplicates of its steps change nothing.
         pair.new.apply(&step(3, MergeStepKind::Close));
         pair.new.apply(&step(3, MergeStepKind::Reopen));
         (0..20).for_each(|_| pair.write(rng));
@@ -119,17 +119,17 @@ fn two_shards_become_what_the_whole_one_would_be() {
             pair.write(rng);
             steps += 1;
         }
-        assert!(steps > 10, "{steps} steps: everything was copied at once");
-        // The closed shard is removed; whoever does not know that may still ask for the last step.
+        assert!(steps > 10, "{steps} steps: everything was copied in one step");
+        // The closed shard is removed, but a caller that does not know this may still request the last step.
         pair.new.state.clear(&[view::of_group(NEW)]).unwrap();
         pair.old.apply(&take);
         (0..100).for_each(|_| pair.write(rng));
 
         let (whole, whole_slots) = pair.whole.rows(OLD);
         let (old, old_slots) = pair.old.rows(OLD);
-        assert!(old_slots == whole_slots, "seed {seed}: what stands under the slots");
+        assert!(old_slots == whole_slots, "seed {seed}: the records under the slots");
         for key in whole.keys().chain(old.keys()) {
-            // Its messages to sclBase's subtree have other numbers.
+            // Messages to sclBase's subtree have different sequence numbers.
             let is_message = matches!(key[0], b'o' | b'p');
             if !is_message || RecordOwner::of(key) != Some(RecordOwner::Shard) {
                 let text = String::from_utf8_lossy(key);
@@ -144,7 +144,7 @@ fn two_shards_become_what_the_whole_one_would_be() {
 }
 
 #[test]
-fn requests_of_both_shards_keep_who_accepted_them() {
+fn requests_keep_their_accepting_shard_after_a_merge() {
     let shard = Shard::founded(OLD, Slot(0), Slot(99), Vec::new());
     let all = |from, shard| Acceptor { from, shard, slots: None };
     let territory = Territory {

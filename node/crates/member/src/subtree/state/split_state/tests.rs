@@ -1,5 +1,5 @@
-//! A shard that is split while it is written to, compared with one that is not: together the two halves hold the same
-//! records as the whole shard, and each only its own.
+//! Compares a shard that is split during writes with one that is not. Together the two halves must hold the same
+//! records as the whole shard, and each half only its own.
 
 #![allow(clippy::unwrap_used)]
 
@@ -82,8 +82,8 @@ fn create(path: Path, of: ResourceType, attributes: &[(&'static str, Value)]) ->
     Operation::Create { path, representation, notify_media: NotifyMedia::Xml }
 }
 
-/// A random operation of an application. `may_defer`: numbers of asynchronous requests are specific to a shard, so they
-/// only match while the shard is whole.
+/// Returns a random operation of an application. `may_defer` allows asynchronous requests, whose numbers are specific
+/// to a shard and therefore match only before the split.
 pub(in crate::subtree::state) fn operation(rng: &mut StdRng, may_defer: bool) -> Operation {
     let application = path(&format!("/applications/a{}", rng.random_range(0..APPLICATIONS)));
     let container = application.child("containers").child("c");
@@ -133,7 +133,7 @@ pub(in crate::subtree::state) fn part(part: v1::Part) -> Bytes {
 }
 
 #[test]
-fn two_halves_hold_what_the_whole_shard_would() {
+fn the_two_halves_hold_the_same_records_as_an_unsplit_shard() {
     for seed in 0..20 {
         check(seed);
     }
@@ -155,7 +155,7 @@ fn check(seed: u64) {
     let now =
         || Territory::read(OLD, &old.state.view()).unwrap().map_or(SplitProgress::Done, |t| t.progress());
     while requests < 400 || progress != SplitProgress::Done {
-        // A split begins after a quarter of the writes, and continues beside the rest.
+        // The split starts after a quarter of the writes and runs concurrently with the rest.
         if requests >= 100 && rng.random_ratio(1, 3) {
             let step = match progress {
                 SplitProgress::Ready(_) if requests >= 250 => {
@@ -191,22 +191,22 @@ fn check(seed: u64) {
             }
             (reply, _) => reply,
         };
-        assert_eq!(reply, expected, "seed {seed}: an answer");
+        assert_eq!(reply, expected, "seed {seed}: the response");
         sent.push((slot, entry, reply, new.is_some()));
     }
-    let new = new.expect("it was parted");
-    assert!(steps > 10, "{steps} steps: everything was copied at once");
+    let new = new.expect("the shard was split");
+    assert!(steps > 10, "{steps} steps: everything was copied in one step");
 
     // A repeated request that was applied before the split gets the same reply from the shard that now owns its slot.
     for (slot, entry, reply, _) in sent.iter().rev().take(15) {
         let owner = if *slot >= AT { &new } else { &old };
-        assert_eq!(owner.apply(entry), *reply, "seed {seed}: a repetition");
+        assert_eq!(owner.apply(entry), *reply, "seed {seed}: a retry");
     }
 
     let ((all, all_slots), (left, left_slots), (right, right_slots)) =
         (whole.rows(OLD), old.rows(OLD), new.rows(NEW));
     let both: Rows = left_slots.into_iter().chain(right_slots).collect();
-    assert!(both == all_slots, "seed {seed}: what stands under the slots");
+    assert!(both == all_slots, "seed {seed}: the records under the slots");
     let mut seen = [0; 2];
     for key in all.keys().chain(left.keys()).chain(right.keys()) {
         let expected = all.get(key);

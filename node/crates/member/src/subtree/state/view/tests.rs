@@ -33,8 +33,8 @@ fn seen(view: &impl TreeView<Error = ViewError>, reverse: bool, max: usize) -> V
 }
 
 #[test]
-fn a_scan_merges_what_is_staged_with_what_is_stored() {
-    let dir = tempfile::tempdir().expect("a folder");
+fn a_scan_merges_staged_and_stored_records() {
+    let dir = tempfile::tempdir().expect("a directory");
     let store = Store::open(dir.path(), banyan_storage::Config::default()).expect("a store");
     let state = store.state(GroupId(SHARD.0));
     let owned_slots = owned_slots(&whole());
@@ -101,15 +101,15 @@ fn the_ranges_of_a_shard_hold_its_keys_and_no_others() {
     let whole = whole();
     assert!(within(&whole, &newest_key(SHARD)));
     assert!(!within(&whole, &newest_key(ShardId(SHARD.0 + 1))));
-    assert!(!within(&whole, &[2]), "what Raft keeps is not ours");
+    assert!(!within(&whole, &[2]), "Raft's keys are outside the ranges");
     let last = physical(SHARD, Space::Slot(Slot(u64::MAX)), &[0xff; 4]);
     assert!(within(&whole, &last));
     assert_ne!(SubtreeRoot::SclBase.slot(), slot);
 }
 
 #[test]
-fn bytes_that_are_no_record_are_an_error_not_an_absence() {
-    let dir = tempfile::tempdir().expect("a folder");
+fn an_undecodable_record_is_an_error_not_an_absence() {
+    let dir = tempfile::tempdir().expect("a directory");
     let store = Store::open(dir.path(), banyan_storage::Config::default()).expect("a store");
     let state = store.state(GroupId(SHARD.0));
     let owned_slots = owned_slots(&whole());
@@ -124,8 +124,8 @@ fn bytes_that_are_no_record_are_an_error_not_an_absence() {
 }
 
 #[test]
-fn what_another_shard_has_is_absent() {
-    let dir = tempfile::tempdir().expect("a folder");
+fn records_of_another_shard_appear_absent() {
+    let dir = tempfile::tempdir().expect("a directory");
     let store = Store::open(dir.path(), banyan_storage::Config::default()).expect("a store");
     let state = store.state(GroupId(SHARD.0));
     let read_cache = ReadCache::default();
@@ -163,8 +163,8 @@ fn what_another_shard_has_is_absent() {
 }
 
 #[test]
-fn the_oldest_instances_are_as_in_the_state_whatever_changes_them() {
-    let dir = tempfile::tempdir().expect("a folder");
+fn the_cached_oldest_instances_match_the_state_after_any_change() {
+    let dir = tempfile::tempdir().expect("a directory");
     let store = Store::open(dir.path(), banyan_storage::Config::default()).expect("a store");
     let state = store.state(GroupId(SHARD.0));
     let owned_slots = owned_slots(&whole());
