@@ -1,6 +1,6 @@
-//! The operator's HTTP port: `/livez` (the process runs), `/readyz` (the node is ready), `/metrics`.
+//! The admin HTTP port: `/livez` (the process is running), `/readyz` (the node is ready) and `/metrics`.
 //!
-//! Liveness never depends on the cluster: a node must not be restarted because a majority is missing.
+//! Liveness never depends on the cluster: a node must not be restarted because a quorum is missing.
 
 use banyan_http::{Response, Server, ServerConfig, Service};
 use banyan_metrics::{Page, Program, RenderedPage};
@@ -11,24 +11,24 @@ use hyper::body::Incoming;
 use std::{fmt, sync::Arc};
 use tokio::{net::TcpListener, sync::watch, task::spawn_blocking};
 
-/// Access to the node's condition; the composition root implements it.
+/// Access to the node's health and metrics, implemented by the composition root.
 pub trait Probe: Send + Sync + 'static {
     /// Returns the reason why this node is not ready, if there is one.
     fn not_ready(&self) -> Option<String>;
 
-    /// Writes all metrics. May read from disk. Every implementation has this method, or the one with its former name.
+    /// Writes all metrics. May read from disk. An implementation must override this method or its deprecated alias.
     ///
     /// # Errors
-    /// Those of the page.
+    /// Fails if writing to the page fails.
     fn write_metrics(&self, page: &mut Page<'_>) -> fmt::Result {
-        #[allow(deprecated, reason = "implementations for release 0.1.0 have this one")]
+        #[allow(deprecated, reason = "implementations for release 0.1.0 override the deprecated method")]
         self.tell(page)
     }
 
     /// Does the same as [`Probe::write_metrics`].
     ///
     /// # Errors
-    /// Those of the page.
+    /// Fails if writing to the page fails.
     #[doc(hidden)]
     #[deprecated(since = "0.2.0", note = "renamed to `write_metrics`")]
     fn tell(&self, page: &mut Page<'_>) -> fmt::Result {
@@ -55,7 +55,7 @@ struct Admin {
 impl Service for Admin {
     async fn call(&self, request: Request<Incoming>, _peer: &Peer) -> Response {
         if !matches!(*request.method(), http::Method::GET | http::Method::HEAD) {
-            let mut response = page(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD\n");
+            let mut response = page(StatusCode::METHOD_NOT_ALLOWED, "method not allowed; use GET or HEAD\n");
             response.headers_mut().insert(header::ALLOW, HeaderValue::from_static("GET, HEAD"));
             return response;
         }
@@ -66,7 +66,7 @@ impl Service for Admin {
                 Some(why) => page(StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),
             },
             "/metrics" => self.metrics(request.headers()).await,
-            _ => page(StatusCode::NOT_FOUND, "/livez, /readyz or /metrics\n"),
+            _ => page(StatusCode::NOT_FOUND, "not found; use /livez, /readyz or /metrics\n"),
         }
     }
 }
@@ -89,8 +89,8 @@ impl Admin {
                 response
             }
             Err(panic) => {
-                tracing::error!(%panic, "metrics cannot be told");
-                page(StatusCode::INTERNAL_SERVER_ERROR, "see the log\n")
+                tracing::error!(%panic, "failed to collect metrics");
+                page(StatusCode::INTERNAL_SERVER_ERROR, "failed to collect metrics; see the log\n")
             }
         }
     }

@@ -1,4 +1,4 @@
-//! The wall clock as the node's modules read it. It may go back, and callers that cannot accept that must handle it.
+//! The node's wall clock. It may jump backward; callers that need monotonic time must handle that.
 
 use banyan_model::Timestamp;
 

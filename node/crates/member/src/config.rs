@@ -1,11 +1,11 @@
-//! Settings of a node: TOML with these keys, of which the main ones are also command-line options. Unknown keys are
-//! refused, and everything is checked before the first port is bound.
+//! Node settings, read from a TOML file. The main settings are also command-line options. Unknown keys are rejected,
+//! and all settings are validated before the first port is bound.
 //!
 //! ```toml
 //! data = "/var/lib/banyan"
-//! listen = "0.0.0.0:7000"            # gRPC of nodes and edges
-//! advertise = "node-0:7000"          # how the others reach it; default: listen
-//! admin = "0.0.0.0:9090"             # /livez, /readyz, /metrics; left out: none
+//! listen = "0.0.0.0:7000"            # gRPC for nodes and edges
+//! advertise = "node-0:7000"          # address that peers connect to; default: listen
+//! admin = "0.0.0.0:9090"             # /livez, /readyz, /metrics; default: none
 //! founders = ["node-0:7000", "node-1:7000", "node-2:7000"]
 //! # join = ["node-0:7000"]           # to join a running cluster; with both, all nodes may have the same settings
 //!
@@ -43,11 +43,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The settings of a node.
+/// Node settings.
 #[derive(Clone, Debug, Deserialize, Serialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct Config {
-    /// Folder for the node's data; created if it does not exist. Required.
+    /// Data directory; created if it does not exist. Required.
     pub data: Option<PathBuf>,
     /// Address for gRPC from other nodes, edges and `banyan ctl`. Required.
     pub listen: Option<SocketAddr>,
@@ -57,23 +57,24 @@ pub struct Config {
     pub admin: Option<SocketAddr>,
     /// Failure zone of this node; free text. Default: empty.
     pub zone: String,
-    /// `advertise` addresses of all founders, the same list on each. Ignored once the node belongs to a cluster.
+    /// `advertise` addresses of all initial members; use the same list on each. Ignored once the node belongs to a
+    /// cluster.
     pub founders: Vec<String>,
-    /// `host:port` of members of the cluster to join; a host may have several addresses. Founders, too, join a cluster
-    /// that already runs. Ignored unless the node has no cluster or has left it.
+    /// `host:port` of members of the cluster to join; a host may resolve to several addresses. Initial members also
+    /// join if the cluster is already running. Ignored unless the node has no cluster or has left it.
     pub join: Vec<String>,
-    /// Folder, or `s3://bucket/prefix`, of a backup to found the cluster from; the same backup on all founders. Ignored
-    /// by nodes that join. Default: found an empty cluster.
+    /// Directory or `s3://bucket/prefix` of a backup to initialize the cluster from; use the same backup on all initial
+    /// members. Ignored by nodes that join. Default: initialize an empty cluster.
     pub restore: Option<PathBuf>,
-    /// Number of shards when founding a cluster. Default 16.
+    /// Number of shards in a new cluster. Default 16.
     pub shards: u64,
-    /// Replicas of each shard when founding a cluster. Default 3.
+    /// Replicas per shard in a new cluster. Default 3.
     pub replication_factor: u32,
-    /// SCL-ID when founding a cluster. Default `nscl`.
+    /// SCL-ID of a new cluster. Default `nscl`.
     pub scl_id: String,
-    /// Path of sclBase when founding a cluster. Default `/m2m`.
+    /// Path of sclBase in a new cluster. Default `/m2m`.
     pub scl_base: String,
-    /// `host[:port]` values that address this SCL, when founding a cluster. Default: every authority.
+    /// `host[:port]` values that address the SCL of a new cluster. Default: every authority.
     pub authorities: Vec<String>,
     /// `http(s)://host[:port]` at which other SCLs reach this one; announcements link to it. Default: `http://` and the
     /// first authority.
@@ -82,31 +83,32 @@ pub struct Config {
     pub plaintext: bool,
     /// Mutual TLS for `listen` and for connections to other nodes.
     pub tls: Option<Tls>,
-    /// Threads of the runtime. Default 0: one on a machine of up to two cores, else half of the cores, at most 8.
+    /// Number of runtime worker threads. Default 0: one on a machine with up to two cores, otherwise half of the cores,
+    /// at most 8.
     pub worker_threads: usize,
-    /// Time limit for handing over leaderships when the node stops. Default 4,000.
+    /// Timeout for leadership transfers during shutdown. Default 4,000.
     pub step_down_timeout_ms: u64,
-    /// Time that a stopping node keeps serving while a shard would lose its majority without it, because another member
-    /// is away. Default 0: it stops at once.
+    /// Maximum time that a stopping node keeps serving while a shard would lose its quorum without it because another
+    /// member is down. Default 0: stop immediately.
     pub majority_wait_ms: u64,
-    /// Replicas with metrics of their own. A node that has more reports those that need a hand first, then the busy
+    /// Maximum number of replicas with per-group metrics. Replicas that need attention are reported first, then active
     /// ones. Default: all in a cluster of up to 1,024 shards, 16 in a larger one.
     pub metrics_groups_max: Option<usize>,
-    /// Settings for consensus.
+    /// Raft settings.
     pub raft: Raft,
-    /// Settings for the placement of shards.
+    /// Shard placement settings.
     pub placement: Placement,
-    /// Settings for data on disk.
+    /// Storage settings.
     pub storage: Storage,
-    /// Settings for the actors of subtrees.
+    /// Subtree actor settings.
     pub subtree: Subtree,
     /// Limits and defaults for resources.
     pub policy: PolicySettings,
-    /// Settings for the admission of requests.
+    /// Request admission settings.
     pub request: Request,
-    /// Settings for outgoing notifications.
+    /// Notification delivery settings.
     pub delivery: Delivery,
-    /// Settings for the keys of M2M nodes.
+    /// Settings for M2M node keys.
     pub keys: KeySettings,
 }
 
@@ -159,7 +161,7 @@ pub enum ConfigError {
     #[error("{}:{why}", file.display())]
     Parse {
         file: PathBuf,
-        /// The line and the reason.
+        /// The line number and the reason.
         why: String,
     },
     #[error("{setting}: {why}")]
@@ -170,7 +172,7 @@ pub enum ConfigError {
     Handover(#[source] TlsError),
     #[error("keys.kek")]
     Kek(#[from] security::KekError),
-    #[error("addresses of nodes")]
+    #[error("invalid node addresses")]
     Client(#[from] banyan_client::ConfigError),
     #[error(transparent)]
     Directory(#[from] directory::DirectoryError),
@@ -194,7 +196,7 @@ impl Config {
         Ok(settings::read(file)?)
     }
 
-    /// Reads a TOML file, if there is one, and the environment variables that begin with `BANYAN_NODE_`, which override it.
+    /// Reads an optional TOML file and applies overrides from environment variables that start with `BANYAN_NODE_`.
     ///
     /// # Errors
     /// [`ConfigError::Read`], [`ConfigError::Parse`].
@@ -202,7 +204,7 @@ impl Config {
         Ok(settings::load(file, "BANYAN_NODE_")?)
     }
 
-    /// Returns the settings as a settings file, with comments; defaults are comments, too.
+    /// Renders the settings as a commented settings file, in which defaults are commented out.
     ///
     /// # Errors
     /// [`ConfigError::Setting`]: a number is too large for TOML.
@@ -220,7 +222,7 @@ impl Config {
             SampleTable::of::<KeySettings>("keys"),
         ];
         let file = settings_sample::write(self, &Config::default(), &tables);
-        file.map_err(|error| setting_error("a setting", &error.to_string()))
+        file.map_err(|error| setting_error("failed to serialize the settings", &error.to_string()))
     }
 
     /// Returns the number of runtime threads.
@@ -229,7 +231,7 @@ impl Config {
             return self.worker_threads;
         }
         match std::thread::available_parallelism().map_or(1, usize::from) {
-            // A second thread on such a machine costs more than it gives: the disk's threads need the other core.
+            // A second worker would slow such a machine down: the disk threads need the other core.
             0..=2 => 1,
             cores => (cores / 2).min(8),
         }

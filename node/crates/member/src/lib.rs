@@ -1,10 +1,11 @@
-//! A member of a cluster: all modules that hold state.
+//! A cluster member: all modules that hold state.
 //!
-//! In reading order: the settings ([`config`]), the logs ([`telemetry`]) and the admin port ([`admin`]); the path of a request from
-//! the gRPC port ([`rpc`]) through [`request`] to its shard and subtree ([`subtree`]), the only module that changes the tree, always
-//! through the log; the delivery of notifications ([`delivery`]); work for managed devices (`devices`); members, shards and their
-//! placement ([`directory`]); keys of M2M nodes ([`security`]), some of which other systems hand over ([`handover`]). [`node`]
-//! assembles them. The rules of the tree are in `banyan-model`, which knows nothing of these modules.
+//! In reading order: settings ([`config`]), logging ([`telemetry`]) and the admin port ([`admin`]); the path of a
+//! request from the gRPC port ([`rpc`]) through [`request`] to its shard and subtree ([`subtree`]), the only module
+//! that changes the tree, always through the log; notification delivery ([`delivery`]); work for managed devices
+//! (`devices`); members, shards and their placement ([`directory`]); M2M node keys ([`security`]), some of which other
+//! systems hand over ([`handover`]). [`node`] assembles these modules. The rules of the tree are in `banyan-model`,
+//! which does not depend on them.
 //!
 //! This crate is internal: only the paths that `banyan` re-exports are covered by the compatibility promise.
 

@@ -1,7 +1,8 @@
-//! `banyan node`: a cluster member, assembled from its parts.
+//! `banyan node`: a cluster member, assembled from its components.
 //!
-//! Start order: the store (with the node's identity), the Raft groups, the directory, the shards, the ports. Stop
-//! order: report not ready, finish deliveries, transfer leaderships, end streams, stop replicas, close the store.
+//! Startup order: the store (with the node's identity), the Raft groups, the metadata group, the shards, the ports.
+//! Shutdown order: report not ready, finish deliveries, transfer leaderships, close streams, stop replicas, close the
+//! store.
 
 mod condition;
 mod disk;
@@ -49,33 +50,33 @@ use tokio::{
 
 /// Key under which the store keeps the node's ID.
 const NODE: &str = "node/id";
-/// Interval of checks whether every shard keeps a majority without this node.
+/// Interval for checking whether every shard keeps its quorum without this node.
 const NEEDED_LOOK: Duration = Duration::from_millis(200);
-/// Time for the directory to get another leader, which says whether this node may stop.
+/// Time to wait for a new leader of the metadata group, which decides whether this node may stop.
 const UNANSWERED_MAX: Duration = Duration::from_secs(5);
-/// Time that deliveries in flight get when the node stops.
+/// Shutdown timeout for deliveries in flight.
 const DELIVERIES_END: Duration = Duration::from_secs(1);
-/// Time that requests in flight get.
+/// Shutdown timeout for requests in flight.
 const STREAMS_END: Duration = Duration::from_secs(2);
-/// Time that replicas get to stop; on a hung disk they never do.
+/// Shutdown timeout for replicas, which never stop if the disk hangs.
 const REPLICAS_END: Duration = Duration::from_secs(5);
-/// Time that open connections to the admin port get to finish.
+/// Shutdown timeout for open connections to the admin port.
 const ADMIN_END: Duration = Duration::from_millis(500);
 
 /// Reason why a node did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The settings are invalid.
-    #[error("configuration")]
+    #[error("invalid configuration")]
     Config(#[from] ConfigError),
-    /// The node's folder could not be opened.
-    #[error("the node's folder cannot be opened")]
+    /// The data directory could not be opened.
+    #[error("failed to open the data directory")]
     Open(#[from] OpenError),
-    /// The first write to the node's folder failed.
-    #[error("the node's folder cannot be written")]
+    /// The first write to the data directory failed.
+    #[error("failed to write to the data directory")]
     Storage(#[from] Fatal),
     /// The stored ID of this node is unreadable.
-    #[error("the stored number of this node is not readable")]
+    #[error("the node ID in the data directory is corrupt")]
     Identity,
     /// A port could not be bound.
     #[error("failed to listen on {address}")]
@@ -86,17 +87,17 @@ pub enum StartError {
         #[source]
         source: io::Error,
     },
-    /// The directory could not be opened.
-    #[error("the directory cannot be opened")]
+    /// The metadata group could not be opened.
+    #[error("failed to open the metadata group")]
     Directory(#[from] DirectoryError),
-    /// TLS of the hand-over port could not be set up.
-    #[error("TLS of the hand-over port")]
+    /// TLS for the key handover port could not be set up.
+    #[error("failed to set up TLS for the key handover port")]
     Handover(#[from] banyan_net::tls::TlsError),
     /// The client for the other nodes could not be set up.
-    #[error("the way to the other nodes")]
+    #[error("failed to set up the client for the other nodes")]
     Client(#[from] banyan_client::ConfigError),
     /// The thread that writes the audit log could not be started.
-    #[error("the audit log's thread cannot be started")]
+    #[error("failed to start the audit log thread")]
     Audit(#[source] io::Error),
     /// The runtime is shutting down.
     #[error("interrupted")]
@@ -106,29 +107,29 @@ pub enum StartError {
 /// Reason why a running node had to stop.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
-    /// `--ready` found the running node not ready.
+    /// `--ready` found that the running node is not ready.
     #[error("not ready")]
     NotReady(#[from] banyan_http::ready::NotReady),
     /// The node did not start.
-    #[error("the node does not start")]
+    #[error("failed to start the node")]
     Start(#[from] StartError),
-    /// Storage failed and refuses every further operation.
+    /// Storage failed and rejects all further operations.
     #[error("storage failed")]
     Storage(#[from] Fatal),
-    /// The directory stopped.
-    #[error("the directory failed")]
+    /// The metadata group stopped.
+    #[error("the metadata group failed")]
     Directory(#[from] DirectoryError),
     /// The gRPC port stopped serving.
-    #[error("the node's port failed")]
+    #[error("the gRPC server failed")]
     Serve(#[from] rpc::ServeError),
-    /// A part of the node panicked or ended unexpectedly.
-    #[error("a part of the node ended: {0}")]
+    /// A task of the node panicked or exited unexpectedly.
+    #[error("a node task exited unexpectedly: {0}")]
     Part(String),
     /// Signal handlers could not be installed.
-    #[error("signals cannot be waited for")]
+    #[error("failed to install signal handlers")]
     Signal(#[source] io::Error),
     /// Standard output cannot be written.
-    #[error("the answer cannot be printed")]
+    #[error("failed to write to standard output")]
     Print(#[source] io::Error),
 }
 
@@ -137,9 +138,9 @@ pub enum RunError {
 pub struct Addresses {
     /// gRPC.
     pub rpc: SocketAddr,
-    /// HTTP for operators.
+    /// The admin HTTP port.
     pub admin: Option<SocketAddr>,
-    /// Hand-over of keys.
+    /// The key handover port.
     pub handover: Option<SocketAddr>,
 }
 
@@ -162,7 +163,7 @@ pub struct Node {
     stopping: watch::Sender<bool>,
     /// True once the admin port closes.
     ending: watch::Sender<bool>,
-    /// Tasks that must not end before the node stops.
+    /// Tasks that must not exit before the node stops.
     parts: JoinSet<Result<(), RunError>>,
     delivery: JoinHandle<()>,
     links: JoinHandle<()>,
@@ -173,7 +174,7 @@ pub struct Node {
 /// Runs a node until a signal stops it.
 ///
 /// # Errors
-/// [`RunError`]: the process ends with a failure.
+/// [`RunError`]: the process exits with a failure status.
 pub fn run(arguments: Arguments) -> BoxFuture<'static, Result<(), RunError>> {
     Box::pin(run_until_signal(arguments))
 }
@@ -189,13 +190,13 @@ async fn run_until_signal(arguments: Arguments) -> Result<(), RunError> {
     }
     let checked = config.check().map_err(StartError::from)?;
     if check {
-        return output::print("settings are sound\n").map_err(RunError::Print);
+        return output::print("settings are valid\n").map_err(RunError::Print);
     }
     let stop = signals::stop().map_err(RunError::Signal)?;
     Node::start(checked).await?.run(stop).await
 }
 
-/// Waits until every shard keeps a majority without this node, or until `at_most` has passed.
+/// Waits until every shard keeps its quorum without this node, or until `at_most` has passed.
 async fn stay_while_needed(
     directory: &Directory,
     groups: &Groups,
@@ -214,14 +215,14 @@ async fn stay_while_needed(
             return;
         }
         if !is_told {
-            tracing::warn!("asked to stop, but without this node shards have no majority: it serves on");
+            tracing::warn!("delaying shutdown because shards would lose their quorum without this node");
             is_told = true;
         }
         sleep(NEEDED_LOOK).await;
     }
 }
 
-/// Returns true if a shard would lose its majority without this node, because another member is temporarily away.
+/// Returns true if a shard would lose its quorum without this node because another member is temporarily down.
 fn is_needed(directory: &Directory, groups: &Groups) -> bool {
     let Some(view) = directory.views().borrow().clone() else { return false };
     let me = directory.node();
@@ -234,7 +235,7 @@ fn is_needed(directory: &Directory, groups: &Groups) -> bool {
 }
 
 impl Node {
-    /// Opens the store, binds the ports and starts. The node is ready later: see `/readyz`.
+    /// Opens the store, binds the ports and starts the node. The node becomes ready later; see `/readyz`.
     ///
     /// # Errors
     /// [`StartError`].
@@ -403,28 +404,29 @@ impl Node {
         self.addresses
     }
 
-    /// Returns the desk that takes requests from this process.
+    /// Returns the router for in-process requests.
     pub fn desk(&self) -> Desk {
         self.desk.clone()
     }
 
-    /// Returns this node's part of the keys' group.
+    /// Returns this node's handle to the key group.
     pub fn keys(&self) -> Keys {
         self.keys.clone()
     }
 
-    /// Returns the operator's view of the node; it outlives the node.
+    /// Returns the probe for readiness and metrics, which outlives the node.
     pub fn probe(&self) -> Arc<dyn admin::Probe> {
         self.condition.clone()
     }
 
-    /// Returns a function that tells why this node is not ready, or `None` if it is; it outlives the node.
+    /// Returns a function that reports why this node is not ready, or `None` if it is ready. The function outlives the
+    /// node.
     pub fn readiness(&self) -> impl Fn() -> Option<String> + Send + Sync + use<> {
         let condition = self.condition.clone();
         move || admin::Probe::not_ready(&*condition)
     }
 
-    /// Serves until `shutdown` resolves, then shuts down in order.
+    /// Serves until `shutdown` resolves, then shuts down gracefully.
     ///
     /// # Errors
     /// [`RunError`]: the node cannot continue; the process should exit.
@@ -440,7 +442,7 @@ impl Node {
         tokio::select! {
             () = stop_request => {}
             Some(ended) = self.parts.join_next() => return Err(match ended {
-                Ok(Ok(())) => RunError::Part("though nobody asked for it".to_owned()),
+                Ok(Ok(())) => RunError::Part("no shutdown was requested".to_owned()),
                 Ok(Err(error)) => error,
                 Err(panic) => RunError::Part(panic.to_string()),
             }),
@@ -452,33 +454,33 @@ impl Node {
         tracing::info!("node stopping");
         self.draining.send_replace(true);
         if timeout(DELIVERIES_END, &mut self.delivery).await.is_err() {
-            tracing::debug!("deliveries were under way; the next leader makes them again");
+            tracing::debug!("aborting deliveries in flight; the next leader retries them");
             self.delivery.abort();
         }
-        // Without peers nobody could take over a leadership.
+        // Without peers, no node could take over leadership.
         let groups_led = if self.condition.has_peers() {
             self.groups.step_down_all(self.step_down_timeout).await
         } else {
             0
         };
         if groups_led > 0 {
-            tracing::warn!(groups = groups_led, "groups are still led by this node");
+            tracing::warn!(groups = groups_led, "failed to transfer leadership of some groups before shutdown");
         }
         self.stopping.send_replace(true);
         let server_ended = async {
             while let Some(ended) = self.parts.join_next().await {
                 match ended {
-                    // Only the task that serves the gRPC port ends without an error.
+                    // Only the gRPC server task exits without an error.
                     Ok(Ok(())) => return,
                     Ok(Err(error)) => {
-                        tracing::warn!(error = &error as &dyn Error, "a part failed while the node stopped");
+                        tracing::warn!(error = &error as &dyn Error, "a node task failed during shutdown");
                     }
-                    Err(panic) => tracing::error!(%panic, "a part failed while the node stopped"),
+                    Err(panic) => tracing::error!(%panic, "a node task failed during shutdown"),
                 }
             }
         };
         if timeout(STREAMS_END, server_ended).await.is_err() {
-            tracing::warn!("requests were still under way when the node stopped");
+            tracing::warn!("timed out waiting for requests in flight during shutdown");
         }
         self.links.abort();
         if let Some(handover) = &self.handover {
@@ -487,7 +489,7 @@ impl Node {
         self.parts.shutdown().await;
         self.shards.stop().await;
         if timeout(REPLICAS_END, self.groups.shutdown()).await.is_err() {
-            tracing::warn!("replicas were still under way when the node stopped");
+            tracing::warn!("timed out waiting for replicas to stop during shutdown");
         }
         let store = self.store.clone();
         let closed = tokio::task::spawn_blocking(move || store.close()).await;
@@ -496,7 +498,7 @@ impl Node {
         if let Some(mut admin) = self.admin.take()
             && timeout(ADMIN_END, &mut admin).await.is_err()
         {
-            // An open connection of a scraper must not keep the process alive.
+            // A scraper's open connection must not keep the process alive.
             admin.abort();
         }
         tracing::info!("node stopped");
@@ -504,7 +506,7 @@ impl Node {
     }
 }
 
-/// Opens the node's folder on a thread that may block.
+/// Opens the data directory on a blocking thread.
 ///
 /// # Errors
 /// [`StartError::Open`].
@@ -514,20 +516,22 @@ pub async fn open(data: &Path, config: banyan_storage::Config) -> Result<Store, 
     Ok(opened.map_err(|_| StartError::Interrupted)??)
 }
 
-/// Empties the folder of a node that left its cluster in order and starts again: its data is obsolete.
+/// Clears the data directory of a node that restarts after it left its cluster gracefully, because the data is
+/// obsolete.
 async fn renewed(config: &ValidConfig, store: Store) -> Result<Store, StartError> {
     let node = identity(&store).await?;
     let neighbours = rpc::Remote { tls: config.tls.clone() };
     if !directory::was_emptied(&config.directory, node, &store, &neighbours).await? {
         return Ok(store);
     }
-    tracing::info!(%node, "this node had left its cluster: its folder begins anew");
+    tracing::info!(%node, "clearing the data directory because this node left its cluster");
     let discarded = tokio::task::spawn_blocking(move || store.discard()).await;
     discarded.map_err(|_| StartError::Interrupted)??;
     open(&config.data, config.storage.clone()).await
 }
 
-/// Returns this node's ID: random, created with the folder. A node that lost its folder returns as a new node.
+/// Returns this node's ID, which is generated randomly with the data directory. A node that loses its data directory
+/// comes back as a new node.
 async fn identity(store: &Store) -> Result<NodeId, StartError> {
     if let Some(bytes) = store.meta(NODE) {
         let bytes: [u8; 8] = bytes.as_ref().try_into().map_err(|_| StartError::Identity)?;
@@ -560,7 +564,7 @@ async fn trusted(store: Store) -> Result<(), RunError> {
     }
 }
 
-/// Starts the shards' replicas for the directory.
+/// Starts shard replicas on behalf of the metadata group.
 struct Starter {
     shards: Shards,
     keys: Keys,
@@ -595,12 +599,12 @@ impl directory::Shards for Starter {
         shard: ShardId,
         step: SplitStep,
     ) -> Result<SplitProgress, Box<dyn Error + Send + Sync>> {
-        let shard = self.shards.get(shard).ok_or("the shard has no replica here")?;
+        let shard = self.shards.get(shard).ok_or("this node has no replica of the shard")?;
         Ok(shard.split(step).await?)
     }
 
     async fn merge(&self, shard: ShardId, step: MergeStep) -> Result<(), Box<dyn Error + Send + Sync>> {
-        let shard = self.shards.get(shard).ok_or("the shard has no replica here")?;
+        let shard = self.shards.get(shard).ok_or("this node has no replica of the shard")?;
         Ok(shard.merge(step).await.map(drop)?)
     }
 

@@ -1,8 +1,8 @@
-//! Names of earlier releases, each with its present one.
+//! Deprecated aliases for names from earlier releases.
 
 impl crate::subtree::ShardHandle {
     #[doc(hidden)]
-    #[deprecated(since = "0.3.0", note = "say the place, too: `accepted_by`")]
+    #[deprecated(since = "0.3.0", note = "use `accepted_by`, which also takes the path")]
     pub fn acceptor(&self, number: u64) -> banyan_model::placement::ShardId {
         self.accepted_by(&banyan_model::Path::scl_base(), number)
     }

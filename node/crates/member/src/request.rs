@@ -1,9 +1,9 @@
-//! The front desk: receives every request at this node and routes it to the responsible shard.
+//! The request router: receives every request at this node and routes it to the responsible shard.
 //!
-//! [`Desk::submit`] reads a submission, finds the shard and answers: at once if possible, otherwise when the shard
-//! does, and in any case before the deadline. If another node is responsible, the answer names that node.
+//! [`Desk::submit`] decodes a submission, finds the shard and responds: immediately if possible, otherwise when the
+//! shard responds, and always before the deadline. If another node is responsible, the response names that node.
 //!
-//! Invariants: `submit` never blocks; every submission is answered exactly once; the number of waiting submissions is
+//! Invariants: `submit` never blocks; every submission gets exactly one response; the number of pending submissions is
 //! limited; a submission is not started after its deadline.
 
 pub use crate::renamed::request::*;
@@ -80,7 +80,7 @@ use std::{
 use tokio::sync::{Semaphore, watch};
 use waiting_changes::WaitingChanges;
 
-/// The front desk of this node; cheap to clone.
+/// This node's request router; cheap to clone.
 #[derive(Clone)]
 pub struct Desk {
     inner: Arc<Inner>,
@@ -95,32 +95,32 @@ struct Inner {
     /// Limits requests that wait for a sleeping shard.
     waking: Arc<Semaphore>,
     fan_outs: Arc<FanOutRegistry>,
-    /// Limits the members that all fan-outs together address at once.
+    /// Limits concurrent subrequests across all fan-outs.
     fan_out_permits: Semaphore,
     /// Limits waiting long polls.
     polls: FairPool,
-    /// Limits observers.
+    /// Limits watches.
     observers: FairPool,
     /// Updates that wait for managed devices.
     parameter_changes: WaitingChanges,
     known_rights: KnownRights,
     /// Other SCLs for which requests are stored.
     targets: saf::Targets,
-    /// Set once edges can carry requests out of the cluster.
+    /// Set once edges can send requests out of the cluster.
     outside: rights::WayOut,
-    /// Set once this node takes part in the keys' group.
+    /// Set once this node participates in the key group.
     keys: OnceLock<Keys>,
     refused: DeskRefusals,
 }
 
 counters! {
-    /// Requests refused because this node had no capacity, by the setting that limits it.
+    /// Requests rejected because this node had no capacity, by the setting whose limit was reached.
     pub struct DeskRefusals {
         /// Requests.
         requests = "request.requests_max",
         /// Long polls.
         polls = "request.polls_max",
-        /// Observers of containers.
+        /// Container watches.
         observers = "request.observers_max",
     }
 }
@@ -136,13 +136,13 @@ struct ResponsibleShard {
 #[derive(Clone, Copy)]
 struct ClaimedShard {
     shard: ShardId,
-    /// For a query to a whole shard: the last slot that the client believes it to have.
+    /// For a whole-shard query: the shard's last slot according to the client.
     last: Slot,
 }
 
 /// A request, with this node's replica of the responsible shard.
 struct RoutedRequest {
-    /// The subtree that decides about it.
+    /// The subtree that handles the request.
     subtree: SubtreeRoot,
     request: RequestPrimitive,
     id: RequestId,
@@ -152,7 +152,7 @@ struct RoutedRequest {
     answer: pending::Answer,
 }
 
-/// Like [`RoutedRequest`], once it counts among the waiting requests.
+/// A [`RoutedRequest`] that has been registered as pending.
 struct OpenRequest {
     subtree: SubtreeRoot,
     request: RequestPrimitive,
@@ -164,7 +164,7 @@ struct OpenRequest {
 }
 
 impl Desk {
-    /// Creates a desk over this node's shards. Must be called in a tokio runtime.
+    /// Creates a router for this node's shards. Must be called in a tokio runtime.
     pub fn new(
         config: Config,
         shards: Shards,
@@ -200,19 +200,19 @@ impl Desk {
         Desk { inner: Arc::new(inner) }
     }
 
-    /// Routes queries for the keys' group to `keys` from now on.
+    /// Routes key group queries to `keys` from now on.
     pub fn keep_keys(&self, keys: Keys) {
         if self.inner.keys.set(keys).is_err() {
-            tracing::warn!("the keys' group was told of twice");
+            tracing::warn!("key group registered twice with the request router");
         }
     }
 
-    /// Returns the number of requests that wait for an answer.
+    /// Returns the number of requests awaiting a response.
     pub fn waiting(&self) -> usize {
         self.inner.pending.len()
     }
 
-    /// Returns the counters of refused requests.
+    /// Returns the counters of rejected requests.
     pub fn refused(&self) -> &DeskRefusals {
         &self.inner.refused
     }
@@ -237,7 +237,7 @@ impl Desk {
             answer(v1::Answer { correlation, what: Some(what) });
         });
         let budget = Duration::from_millis(u64::from(submission.deadline_ms));
-        // Leave time for the answer to travel.
+        // Leave time for the response to reach the client.
         let deadline = Instant::now() + (budget - (budget / 10).min(self.inner.config.margin_max));
         if budget.is_zero() {
             return answer(busy(self.inner.config.retry_after, "the deadline has passed"));
@@ -251,7 +251,7 @@ impl Desk {
         };
         let Ok(permit) = self.inner.waking.clone().try_acquire_owned() else {
             self.inner.refused.requests.inc();
-            return answer(busy(self.inner.config.retry_after, "too many requests wait for shards to wake"));
+            return answer(busy(self.inner.config.retry_after, "too many requests are waiting for sleeping shards"));
         };
         let desk = self.clone();
         tokio::spawn(async move {
@@ -261,7 +261,7 @@ impl Desk {
         });
     }
 
-    /// Reads a submission and has it answered by the responsible shard.
+    /// Decodes a submission and passes it to the responsible shard.
     fn enter_request(
         &self,
         submission: v1::Submission,
@@ -281,25 +281,25 @@ impl Desk {
                 self.internal(question, claimed, id, deadline, answer);
             }
             Some(submission::What::Internal(_)) => {
-                answer(What::Refused("only a node may ask this".to_owned()));
+                answer(What::Refused("only a node may send this query".to_owned()));
             }
-            None => answer(What::Refused("nothing is asked".to_owned())),
+            None => answer(What::Refused("the submission is empty".to_owned())),
         }
     }
 
-    /// Returns the time for which this node may use a right of another shard without asking again.
+    /// Returns the time for which this node may cache an accessRight from another shard.
     pub fn rights_lease(&self) -> Duration {
         self.inner.config.rights_lease
     }
 
     /// Returns true if the creator of a subscription on this node may still READ the watched resource
-    /// (docs/standard/procedures.md 8.5). If the subscription or the resource is gone, the answer is true, because the
-    /// last notify only says that.
+    /// (docs/standard/procedures.md 8.5). Also returns true if the subscription or the resource is gone, because the
+    /// final notification reports only that.
     ///
     /// # Errors
-    /// [`ShardError`]; only the leader answers.
+    /// [`ShardError`], for example if this node is not the shard leader.
     pub async fn may_notify(&self, subscription: &Path) -> Result<bool, ShardError> {
-        // An aggregation has no content of its own; the hosts of its members check each notify.
+        // An aggregation has no content of its own; the hosts of its members check each notification.
         if is_aggregation(subscription) {
             return Ok(true);
         }
@@ -325,7 +325,7 @@ impl Desk {
     ) {
         let Some(subtree) = request.subtree() else {
             // If the name were chosen here, every retry would create another child.
-            return answer(What::Refused("a child of a root collection must have a name by now".to_owned()));
+            return answer(What::Refused("a child of a root collection must be named before it is submitted".to_owned()));
         };
         let (responsible, shard) = match self.replica_of(&subtree, claimed) {
             Ok(replica) => replica,
@@ -341,7 +341,7 @@ impl Desk {
         if routed.request.onem2m.is_some() { self.enter_onem2m(routed) } else { self.dispatch(routed) }
     }
 
-    /// Carries out a request whose target is a path.
+    /// Executes a request whose target is a path.
     fn dispatch(&self, mut routed: RoutedRequest) {
         if channel::answered_at(&routed.request.target).is_some() {
             let Some(open) = self.open(routed, Kind::Write) else { return };
@@ -357,7 +357,7 @@ impl Desk {
             return self.retrieve(routed);
         }
         if routed.request.onem2m.is_some() {
-            // Its edge has checked the members of a group, and it changes no device.
+            // The edge has already checked a group's members, and a oneM2M request changes no device.
             let Some(open) = self.open(routed, kind) else { return };
             return self.prepare_and_write(open);
         }
@@ -372,7 +372,7 @@ impl Desk {
         self.prepare_and_write(open);
     }
 
-    /// Carries out a request that turned out not to be a fan-out.
+    /// Executes a request that turned out not to be a fan-out.
     fn carry_out_alone(&self, open: OpenRequest) {
         if open.request.method != Method::Retrieve {
             return open.write(None);
@@ -394,7 +394,7 @@ impl Desk {
         });
     }
 
-    /// Carries out a read once a majority has confirmed that this node leads the shard.
+    /// Executes a read once a quorum has confirmed that this node leads the shard.
     fn confirm_leadership(
         &self,
         shard: ShardHandle,
@@ -414,7 +414,7 @@ impl Desk {
         });
     }
 
-    /// Reads the state of a leader whose lease holds.
+    /// Serves a read from local state under the leader lease.
     fn retrieve_by_lease(&self, routed: RoutedRequest) {
         let start = Instant::now();
         let RoutedRequest { request, shard, responsible, deadline, answer, .. } = routed;
@@ -452,14 +452,14 @@ impl Desk {
         });
     }
 
-    /// Registers a routed request; `None` if there is no capacity, which has then been answered.
+    /// Registers a routed request. Without capacity, responds with busy and returns `None`.
     fn open(&self, routed: RoutedRequest, kind: Kind) -> Option<OpenRequest> {
         let RoutedRequest { subtree, request, id, shard, responsible, deadline, answer } = routed;
         let ticket = self.register(subtree.slot(), deadline, kind, answer)?;
         Some(OpenRequest { subtree, request, id, shard, responsible, deadline, ticket })
     }
 
-    /// Registers a waiting request for this subtree; `None` if there is no capacity, which has then been answered.
+    /// Registers a pending request for this subtree. Without capacity, responds with busy and returns `None`.
     fn register(&self, slot: Slot, deadline: Instant, kind: Kind, answer: pending::Answer) -> Option<Ticket> {
         match self.inner.pending.register(slot, deadline, kind, answer) {
             Ok(ticket) => Some(ticket),
@@ -486,15 +486,15 @@ impl Desk {
         is_known.then_some(ResponsibleShard { shard, epoch: shards.epoch })
     }
 
-    /// Returns true if a shard has gone into another one.
+    /// Returns true if the shard has been merged into another shard.
     pub(crate) fn is_merged(&self, shard: ShardId) -> bool {
         let Some(view) = self.inner.views.borrow().clone() else { return false };
         let is_in_map = || view.map.shards.shards.iter().any(|known| known.id == shard);
         shard.0 <= view.state.merged_max && !is_in_map()
     }
 
-    /// Returns the shard responsible for a subtree and this node's replica of it, or an answer that names the responsible
-    /// node.
+    /// Returns the shard responsible for a subtree and this node's replica of it, or a response that redirects the
+    /// client.
     #[allow(clippy::result_large_err, reason = "the error is the response, which is sent immediately")]
     fn replica_of(
         &self,
@@ -512,7 +512,7 @@ impl Desk {
 }
 
 impl OpenRequest {
-    /// Passes a write to the shard, whose outcome becomes the answer.
+    /// Passes a write to the shard and responds with the outcome.
     fn write(self, verified: Option<VerifiedMembers>) {
         let OpenRequest { subtree, request, id, shard, responsible, deadline, ticket } = self;
         let answer = Box::new(move |outcome| ticket.answer(responsible.encode(outcome)));

@@ -2,20 +2,20 @@
 //!
 //! | service | clients | implementation |
 //! | --- | --- | --- |
-//! | Submit | nodes, edges | the desk; `Internal` submissions only from nodes |
-//! | Observe | nodes, edges | the desk |
+//! | Submit | nodes, edges | the request router; `Internal` submissions only from nodes |
+//! | Observe | nodes, edges | the request router |
 //! | RaftPeer | nodes | the connections of the Raft groups |
-//! | Directory | nodes; Watch: also edges | the directory |
-//! | Egress | nodes, edges | the edges of the couriers |
+//! | Directory | nodes; Watch: also edges | the metadata group |
+//! | Egress | nodes, edges | the edges that dispatchers send through |
 //! | ConnectedEdges | nodes, edges | the same edges, with their reports |
-//! | Admin | nodes; Status, Stored, Subscriptions and Explain: also edges | queries and commands of operators |
-//! | Recovery | nodes | the directory, when members are lost for good |
+//! | Admin | nodes; Status, Stored, Subscriptions and Explain: also edges | operator queries and commands |
+//! | Recovery | nodes | the metadata group, when members are permanently lost |
 //!
-//! The certificate determines the client's role (`role`). Without TLS, which needs an explicit flag, every client
-//! counts as a node. Services only translate and pass on; they make no decisions.
+//! The certificate determines the client's role (`role`). Without TLS, which requires an explicit flag, every client
+//! counts as a node. Services only translate and forward requests; they make no decisions.
 //!
 //! Invariants: the number of requests in flight on a stream and the size of a message are limited; when the node stops,
-//! streams accept nothing more, answer what they have accepted, and end.
+//! streams stop accepting requests, respond to those already accepted, and close.
 
 mod admin;
 mod directory;
@@ -51,10 +51,10 @@ use tokio::{
 };
 use tonic::transport::{Server, server::TcpIncoming};
 
-/// Newest version of the protocol between nodes that this release speaks.
+/// Newest version of the node-to-node protocol that this release supports.
 const VERSION: u32 = 1;
-/// Oldest version: that of the previous release, so that a cluster may run both. Peers that speak none of them are
-/// refused.
+/// Oldest supported version: that of the previous release, so that a cluster can run both. Peers with no version in
+/// common are rejected.
 const OLDEST_VERSION: u32 = 1;
 /// Maximum size of a received message; far above a frame with one submission or entry of the largest size.
 const MESSAGE_BYTES_MAX: usize = 64 << 20;
@@ -63,18 +63,18 @@ const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The parts of the node behind the services; cheap to clone.
+/// The node components behind the services; cheap to clone.
 #[derive(Clone)]
 pub struct Services {
     /// Receives submissions.
     pub desk: Desk,
-    /// Answers requests to the directory.
+    /// Handles requests to the metadata group.
     pub directory: Directory,
     /// Receives frames from peers.
     pub links: Arc<Links>,
-    /// Registers edges that deliver.
+    /// Registers edges that send deliveries.
     pub edges: Edges,
-    /// Answers operators.
+    /// Handles operator requests.
     pub operator: Arc<dyn Operator>,
     /// Forwards operators' requests about keys to the responsible node.
     pub client: Client,
@@ -84,17 +84,17 @@ pub struct Services {
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
     /// The certificates are unusable.
-    #[error("TLS of the node's port")]
+    #[error("failed to set up TLS for the gRPC port")]
     Tls(#[from] banyan_net::tls::TlsError),
     /// The listener or the server failed.
-    #[error("the node's port cannot be served")]
+    #[error("failed to serve the gRPC port")]
     Transport(#[from] tonic::transport::Error),
     /// The listener is unusable.
-    #[error("the node's port cannot be used")]
+    #[error("the gRPC listener is unusable")]
     Listener(#[from] io::Error),
 }
 
-/// Serves on `listener` until `stopping` becomes true and every stream has ended. Does not encrypt if `tls` is `None`.
+/// Serves on `listener` until `stopping` becomes true and every stream has closed. Does not encrypt if `tls` is `None`.
 ///
 /// # Errors
 /// [`ServeError`].

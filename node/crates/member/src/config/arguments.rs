@@ -10,10 +10,10 @@ pub struct Arguments {
     /// Settings file in TOML (docs/configuration.md); the options below override it.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Folder for the node's data.
-    #[arg(long, value_name = "FOLDER")]
+    /// Data directory.
+    #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Address for gRPC.
+    /// Listen address for gRPC.
     #[arg(long, value_name = "HOST:PORT")]
     listen: Option<SocketAddr>,
     /// host:port at which the other nodes reach this node (default: --listen).
@@ -25,22 +25,22 @@ pub struct Arguments {
     /// Failure zone of this node; free text, may be empty.
     #[arg(long, value_name = "ZONE")]
     zone: Option<String>,
-    /// host:port of a founder; repeat the option for each founder.
+    /// host:port of an initial member; repeat the option for each one.
     #[arg(long = "founder", value_name = "HOST:PORT")]
     founders: Vec<String>,
-    /// host:port of a member whose cluster to join, if it exists; may be given several times.
+    /// host:port of a member of the cluster to join, if that cluster exists; may be repeated.
     #[arg(long, value_name = "HOST:PORT")]
     join: Vec<String>,
     /// Do not encrypt connections to nodes and from edges.
     #[arg(long)]
     plaintext: bool,
-    /// Check the settings and exit.
+    /// Validate the settings and exit.
     #[arg(long)]
     pub check: bool,
-    /// Print the settings in force as a settings file, with all defaults as comments, and exit.
+    /// Print the effective settings as a settings file, with all defaults as comments, and exit.
     #[arg(long)]
     pub print_config: bool,
-    /// Ask the running node with these settings whether it is ready, and exit.
+    /// Check whether the running node with these settings is ready, and exit.
     #[arg(long)]
     pub ready: bool,
 }

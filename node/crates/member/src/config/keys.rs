@@ -1,4 +1,4 @@
-//! Settings for the keys of M2M nodes.
+//! Settings for M2M node keys.
 
 use super::{ConfigError, setting_error};
 use crate::{handover, security};
@@ -12,16 +12,15 @@ use std::{
     time::Duration,
 };
 
-/// Keys of M2M nodes; the same on every node, except for `audit` and `handover_*`.
+/// M2M node keys; use the same values on every node, except for `audit` and `handover_*`.
 #[derive(Clone, Debug, Deserialize, Serialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct KeySettings {
-    /// File with the key-encryption key: 32 octets, as hexadecimal digits or Base64. Without it the cluster stores no
-    /// keys.
+    /// File with the key-encryption key: 32 bytes, in hexadecimal or Base64. Without it, the cluster stores no keys.
     pub kek: Option<PathBuf>,
-    /// Files with earlier key-encryption keys, which may have wrapped the data key. Default: none.
+    /// Files with previous key-encryption keys, which may have wrapped the data key. Default: none.
     pub kek_old: Vec<PathBuf>,
-    /// Path of the audit log. Default: `audit.jsonl` in the node's folder.
+    /// Path of the audit log. Default: `audit.jsonl` in the data directory.
     pub audit: Option<PathBuf>,
     /// FQDN of the MAS, in PSK identities with Kmr. Default `mas.example.com`.
     pub mas_fqdn: String,
@@ -31,13 +30,13 @@ pub struct KeySettings {
     pub kmr_lifetime_days: u64,
     /// securityLifetime of a Kmc, in seconds. Default 86,400.
     pub connection_lifetime_s: u64,
-    /// Address at which NAFs and AAA servers of operators hand keys over. Default: none.
+    /// Listen address for key handover from operators' NAFs and AAA servers. Default: none.
     pub handover_listen: Option<SocketAddr>,
-    /// Certificate of that port, PEM. Required with `handover_listen`.
+    /// PEM certificate of the handover port. Required with `handover_listen`.
     pub handover_certificate: Option<PathBuf>,
-    /// Private key of that certificate.
+    /// Private key for `handover_certificate`.
     pub handover_key: Option<PathBuf>,
-    /// CA whose certificates may hand keys over.
+    /// CA that issues the client certificates accepted for key handover.
     pub handover_ca: Option<PathBuf>,
 }
 
@@ -62,22 +61,25 @@ impl Default for KeySettings {
 impl KeySettings {
     pub(super) fn checked(&self, data: &Path) -> Result<security::Config, ConfigError> {
         let fqdns = [("keys.mas_fqdn", &self.mas_fqdn), ("keys.nscl_fqdn", &self.nscl_fqdn)];
-        // The other parts of a PSK identity take up to 48 of its 128 octets.
+        // The other parts of a PSK identity use up to 48 of its 128 bytes.
         let is_fqdn = |name: &str| {
             let of_names = |octet: u8| octet.is_ascii_alphanumeric() || b"-.".contains(&octet);
             (1..=64).contains(&name.len()) && name.bytes().all(of_names)
         };
-        if let Some((setting, _)) = fqdns.into_iter().find(|(_, name)| !is_fqdn(name)) {
-            return Err(setting_error(setting, "must be a host name of at most 64 octets"));
+        if let Some((setting, name)) = fqdns.into_iter().find(|(_, name)| !is_fqdn(name)) {
+            let why = format!("must be a host name of at most 64 bytes, but is {name:?}");
+            return Err(setting_error(setting, &why));
         }
         if !(1..=36_500).contains(&self.kmr_lifetime_days) {
-            return Err(setting_error("keys.kmr_lifetime_days", "must be between 1 and 36500"));
+            let why = format!("must be between 1 and 36500, but is {}", self.kmr_lifetime_days);
+            return Err(setting_error("keys.kmr_lifetime_days", &why));
         }
         if !(60..=31_536_000).contains(&self.connection_lifetime_s) {
-            return Err(setting_error("keys.connection_lifetime_s", "must be between 60 and 31536000"));
+            let why = format!("must be between 60 and 31536000, but is {}", self.connection_lifetime_s);
+            return Err(setting_error("keys.connection_lifetime_s", &why));
         }
         if self.kek.is_none() && !self.kek_old.is_empty() {
-            return Err(setting_error("keys.kek_old", "keys.kek must be set, too"));
+            return Err(setting_error("keys.kek_old", "requires keys.kek"));
         }
         let kek = match &self.kek {
             Some(file) => {
@@ -96,7 +98,7 @@ impl KeySettings {
         })
     }
 
-    /// Returns the settings of the hand-over port, which must be complete or absent.
+    /// Returns the handover port's settings, which must be either complete or absent.
     pub(super) fn handover(&self) -> Result<Option<handover::Config>, ConfigError> {
         let files = [
             ("keys.handover_certificate", &self.handover_certificate),
@@ -105,13 +107,13 @@ impl KeySettings {
         ];
         let Some(listen) = self.handover_listen else {
             return if files.iter().any(|(_, file)| file.is_some()) {
-                Err(setting_error("keys.handover_listen", "must be set, too"))
+                Err(setting_error("keys.handover_listen", "must be set with the other keys.handover_* settings"))
             } else {
                 Ok(None)
             };
         };
         if self.kek.is_none() {
-            return Err(setting_error("keys.kek", "must be set where keys are handed over"));
+            return Err(setting_error("keys.kek", "must be set with keys.handover_listen"));
         }
         let needed = files.map(|(setting, file)| {
             file.clone().ok_or_else(|| setting_error(setting, "must be set with keys.handover_listen"))

@@ -1,4 +1,4 @@
-//! Sections of the file whose keys set fields of a module's own `Config`.
+//! Sections of the settings file whose keys set fields of a module's own `Config`.
 
 use crate::{delivery, directory, request, subtree};
 use banyan_model::validate::Policy;
@@ -6,14 +6,14 @@ use documented::DocumentedFields;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// A key of a section as data, for comparisons with the documentation and the chart.
+/// Describes a key of a section, so that tests can compare it with the documentation and the Helm chart.
 #[derive(Clone, Copy, Debug)]
 pub struct SectionKey {
     /// Name in the file.
     pub name: &'static str,
-    /// Type of its value.
+    /// Type of the value.
     pub value_type: ValueType,
-    /// Its comment, which states the default.
+    /// The doc comment, which states the default.
     pub comment: &'static str,
 }
 
@@ -109,18 +109,18 @@ impl From<Setting> for i64 {
 section! {
     /// Consensus; use the same values on every node of a cluster.
     Raft = banyan_raft::Config {
-        /// Interval of heartbeats. Default 200.
+        /// Heartbeat interval. Default 200.
         heartbeat_ms: u64 heartbeat,
-        /// Shortest election timeout. Default 600.
+        /// Minimum election timeout. Default 600.
         election_timeout_min_ms: u64 election_timeout_min,
-        /// Longest election timeout, and the duration of the leader's lease. Default 1,000.
+        /// Maximum election timeout, which is also the duration of the leader lease. Default 1,000.
         election_timeout_max_ms: u64 election_timeout_max,
         /// Number of entries after which the state is made durable, so that the log may be purged. Default 20,000.
         snapshot_after_entries: u64 snapshot_after_entries,
-        /// Number of entries that stay in the log although the state includes them. Default 20,000.
+        /// Number of log entries retained although the state already includes them. Default 20,000.
         log_keep_entries: u64 log_keep_entries,
-        /// Maximum size of one group's log in bytes; while a member receives a copy of the state, the log may grow to
-        /// the size of that copy. Default 64 MiB.
+        /// Maximum size of one group's log in bytes; while a member receives a snapshot, the log may grow to the size
+        /// of that snapshot. Default 64 MiB.
         log_bytes_max: u64 log_bytes_max,
         /// Maximum number of proposals in flight in one group. Default 4,096.
         proposals_in_flight_max: u64 proposals_in_flight_max,
@@ -128,32 +128,32 @@ section! {
         proposal_bytes_in_flight_max: u64 proposal_bytes_in_flight_max,
         /// Maximum bytes queued for one peer. Default 16 MiB.
         link_queue_bytes_max: u64 link_queue_bytes_max,
-        /// Maximum number of snapshots in transfer. Default 2.
+        /// Maximum number of concurrent snapshot transfers. Default 2.
         snapshots_in_transfer_max: u64 snapshots_in_transfer_max,
-        /// Time without activity after which a shard sleeps: it sends no heartbeats until the next request. 0: never.
-        /// Default 5,000.
+        /// Idle time after which a shard sleeps and sends no heartbeats until the next request. 0: never. Default
+        /// 5,000.
         hibernate_after_ms: u64 hibernate_after,
     }
 }
 
 section! {
-    /// Placement of shards; use the same values on every node of a cluster.
+    /// Shard placement; use the same values on every node of a cluster.
     Placement = directory::Placement {
-        /// Time that a shard's preferred replica must have been up before it becomes the leader again. 0: never
-        /// automatically. Default 10,000.
+        /// Time that a shard's preferred replica must have been up before leadership is transferred back to it. 0:
+        /// never automatically. Default 10,000.
         leader_return_ms: u64 leader_return,
-        /// Time that a member may be gone before its replicas are rebuilt on other nodes. Default 600,000.
+        /// Time that a member may be down before its replicas are rebuilt on other nodes. Default 600,000.
         node_gone_after_ms: u64 node_gone_after,
-        /// Maximum number of replicas that a node receives at once, and of those that it sends. Default 8.
+        /// Maximum number of replicas that a node receives concurrently; the same limit applies to sending. Default 8.
         moves_per_node_max: u64 moves_per_node_max,
-        /// Maximum number of shards that move at once in the whole cluster. Default 1,000,000.
+        /// Maximum number of concurrent shard moves in the whole cluster. Default 1,000,000.
         moves_max: u64 moves_max,
-        /// Size in octets above which a shard is split. 0: never. Default 8 GiB.
+        /// Size in bytes above which a shard is split. 0: never. Default 8 GiB.
         split_above_bytes: u64 split_above_bytes,
         /// Writes per second, sustained for a minute, above which a shard is split. 0: never. Default 0.
         split_above_writes: u64 split_above_writes,
-        /// Time that every member must have known a feature of a newer release before the cluster uses it; after that,
-        /// no older release can return. 0: only when an operator enables it. Default 600,000.
+        /// Time for which all members must have supported a new feature before the cluster enables it; after that, a
+        /// downgrade is impossible. 0: only when an operator enables it. Default 600,000.
         features_after_ms: u64 features_after,
     }
 }
@@ -173,33 +173,33 @@ section! {
         log_file_bytes: u64 log_file_bytes,
         /// Maximum size of all log files in bytes. Default 512 MiB.
         log_bytes_max: u64 log_bytes_max,
-        /// Free bytes of the file system below which the node gives up its leaderships. 0: disables the check. Default
-        /// 256 MiB.
+        /// Minimum free disk space in bytes; below it, the node gives up its leaderships. 0: disables the check.
+        /// Default 256 MiB.
         free_bytes_min: u64 free_bytes_min,
-        /// Memory in bytes for cached pages of the state. Default 32 MiB.
+        /// Size of the state's page cache in bytes. Default 32 MiB.
         state_cache_bytes: u64 state_cache_bytes,
-        /// Maximum number of snapshots copied at once. Default 1.
+        /// Maximum number of concurrent snapshot exports. Default 1.
         exports_max: u64 exports_max,
-        /// Maximum rate at which a snapshot is copied, in bytes per second. Default 64 MiB.
+        /// Maximum rate of a snapshot export, in bytes per second. Default 64 MiB.
         export_bytes_per_second_max: u64 export_bytes_per_second_max,
     }
 }
 
 section! {
-    /// Actors of subtrees.
+    /// Subtree actors.
     Subtree = subtree::Config {
         /// Maximum number of requests in flight in one subtree. Default 512.
         requests_max: u64 requests_max,
-        /// Maximum number of requests in flight in one shard; one subtree may have as many of them as are free. Default
-        /// 4,096.
+        /// Maximum number of requests in flight in one shard; one subtree may use as much of this capacity as is free.
+        /// Default 4,096.
         shard_requests_max: u64 shard_requests_max,
-        /// Time within which writes of a shard should complete; a slower shard admits fewer at a time. Default 1,000.
+        /// Target write latency of a shard; a slower shard admits fewer concurrent writes. Default 1,000.
         write_within_ms: u64 write_within,
-        /// Maximum number of subtrees of one shard that have an actor. Default 4,096.
+        /// Maximum number of subtree actors per shard. Default 4,096.
         subtrees_max: u64 subtrees_max,
-        /// Time without requests after which an actor stops. Default 60,000.
+        /// Idle time after which an actor stops. Default 60,000.
         idle_ms: u64 idle,
-        /// Maximum number of listings at once. Default 16.
+        /// Maximum number of concurrent listings. Default 16.
         listings_max: u64 listings_max,
     }
 }
@@ -213,13 +213,13 @@ section! {
         expiration_min_ms: u64 expiration_min_ms,
         /// Maximum expirationTime. Default 0: no limit.
         expiration_max_ms: u64 expiration_max_ms,
-        /// Maximum size of one content in bytes. Default 1 MiB.
+        /// Maximum size of a contentInstance's content in bytes. Default 1 MiB.
         content_bytes_max: u64 content_bytes_max,
         /// maxNrOfInstances of containers created without one. Default 0: no limit.
         instances_default: u64 instances_default,
         /// Upper bound of maxNrOfInstances; higher values, and no limit, are reduced to it. Default 10,000,000.
         instances_max: u64 instances_max,
-        /// Upper bound of maxByteSize, applied in the same way. Default 16 GiB.
+        /// Upper bound of maxByteSize; higher values, and no limit, are reduced to it. Default 16 GiB.
         container_bytes_max: u64 container_bytes_max,
         /// Maximum number of subscriptions to one resource. Default 1,000.
         subscriptions_per_resource_max: u32 subscriptions_per_resource_max,
@@ -235,76 +235,78 @@ section! {
         m2m_pocs_per_scl_max: u32 m2m_pocs_per_scl_max,
         /// Maximum number of entries of any other list in a representation. Default 1,000.
         list_entries_max: u32 list_entries_max,
-        /// Announce resources of applications at all registered SCLs if no announceTo is given. Default false.
+        /// Announce application resources to all registered SCLs if no announceTo is given. Default false.
         announce_all: bool announce_all,
         /// Maximum number of messages queued in one channel. Default 1,000.
         channel_entries_max: u64 channel.entries_max,
-        /// Maximum octets of messages queued in one channel. Default 8 MiB.
+        /// Maximum bytes of messages queued in one channel. Default 8 MiB.
         channel_bytes_max: u64 channel.octets_max,
         /// Maximum number of aggregations of one group. Default 64.
         aggregations_per_group_max: u32 aggregations_per_group_max,
-        /// Maximum number of members' notifies waiting in one aggregation. Default 1,000.
+        /// Maximum number of member notifications queued in one aggregation. Default 1,000.
         aggregation_entries_max: u64 aggregation.entries_max,
-        /// Maximum octets of members' notifies waiting in one aggregation. Default 8 MiB.
+        /// Maximum bytes of member notifications queued in one aggregation. Default 8 MiB.
         aggregation_bytes_max: u64 aggregation.octets_max,
     }
 }
 
 section! {
-    /// Admission of requests.
+    /// Request admission.
     Request = request::Config {
         /// Maximum number of requests waiting for a response at this node. Default 16,384.
         requests_max: u64 requests_max,
-        /// Each read asks a majority of the shard's replicas first. Default false: a leader trusts its clock.
+        /// Confirm leadership with a quorum of the shard's replicas before each read. Default false: the leader relies
+        /// on its lease.
         majority_reads: bool majority_reads,
         /// Maximum number of members of a root collection in one response to a client that cannot request pages.
         /// Default 20,000.
         members_max: u64 members_max,
-        /// Maximum number of shards queried at once for a listing or a discovery, for each node of the cluster. Default 4.
+        /// Maximum number of shards that this node reads concurrently for one listing or discovery. Default 4.
         gather_per_node_max: u64 gather_per_node_max,
-        /// Maximum number of shards queried at once for a listing or a discovery, in the whole cluster. Default 1,024.
+        /// Maximum number of nodes queried concurrently for one listing or discovery. Default 1,024.
         gather_max: u64 gather_max,
-        /// Maximum number of members that one fan-out of a group addresses at once. Default 32.
+        /// Maximum number of concurrent subrequests in one group fan-out. Default 32.
         fan_out_concurrency: u64 fan_out_concurrency,
-        /// Maximum number of members that all fan-outs of this node address at once. Default 512.
+        /// Maximum number of concurrent subrequests in all fan-outs on this node. Default 512.
         fan_out_node_concurrency: u64 fan_out_node_concurrency,
-        /// Maximum number of fan-outs that this node remembers, so that no group is expanded twice in one of them;
-        /// further ones are refused. Default 16,384.
+        /// Maximum number of fan-outs that this node tracks so that none expands a group twice; further fan-outs are
+        /// rejected. Default 16,384.
         fan_outs_max: u64 fan_outs_max,
-        /// Maximum octets of members' responses in one aggregated response. Default 8 MiB.
+        /// Maximum bytes of member responses in one aggregated response. Default 8 MiB.
         fan_out_bytes_max: u64 fan_out_bytes_max,
         /// Maximum number of members of a group. Default 10,000.
         group_members_max: u64 group_members_max,
-        /// Maximum number of addresses in a discovery response, whatever maxSize it asks for. Default 1,000.
+        /// Maximum number of addresses in a discovery response, regardless of the requested maxSize. Default 1,000.
         discovered_max: u64 discovered_max,
-        /// Time that a right from another shard may be cached; a revocation takes effect within it. Default 1,000.
+        /// Time for which an accessRight from another shard may be cached; a revocation takes effect within this time.
+        /// Default 1,000.
         rights_lease_ms: u64 rights_lease,
-        /// Time that a right from another SCL, or a failure to retrieve it, may be cached. Default 10,000.
+        /// Time for which an accessRight from another SCL, or a failure to retrieve it, may be cached. Default 10,000.
         rights_elsewhere_lease_ms: u64 rights_elsewhere_lease,
-        /// Time limit for retrieving a right from its owner. Default 3,000.
+        /// Timeout for retrieving an accessRight from its owner. Default 3,000.
         rights_timeout_ms: u64 rights_timeout,
-        /// Maximum number of cached rights from other shards. Default 10,000.
+        /// Maximum number of cached accessRights from other shards. Default 10,000.
         rights_max: u64 rights_max,
-        /// Maximum number of long polls waiting at this node, in addition to the requests. Default 16,384.
+        /// Maximum number of long polls waiting at this node, in addition to `requests_max`. Default 16,384.
         polls_max: u64 polls_max,
-        /// Maximum number of observers of containers at this node: live streams and subscriptions that edges serve. Default
+        /// Maximum number of container watches at this node: live streams and subscriptions that edges serve. Default
         /// 65,536.
         observers_max: u64 observers_max,
         /// Maximum number of long polls waiting at one channel. Default 4.
         polls_per_channel_max: u64 polls_per_channel_max,
-        /// Time after which a message that a poll received without confirming it is handed out again. Default 5,000.
+        /// Time after which a polled but unacknowledged message is redelivered. Default 5,000.
         poll_redelivery_ms: u64 poll_redelivery,
-        /// Time that the response to an asynchronous request is kept for clients that repeat the request. Default
-        /// 300,000.
+        /// Time for which the response to an asynchronous request is retained for clients that repeat the request.
+        /// Default 300,000.
         async_lifetime_ms: u64 async_lifetime,
-        /// Maximum number of asynchronous requests, including their responses, kept for one requestingEntity. Default
+        /// Maximum number of asynchronous requests, including their responses, stored for one requestingEntity. Default
         /// 1,000.
         async_entries_max: u64 async_limits.entity.entries_max,
-        /// Maximum octets of asynchronous requests kept for one requestingEntity. Default 8 MiB.
+        /// Maximum bytes of asynchronous requests stored for one requestingEntity. Default 8 MiB.
         async_bytes_max: u64 async_limits.entity.octets_max,
-        /// Maximum number of asynchronous requests kept in one shard. Default 100,000.
+        /// Maximum number of asynchronous requests stored in one shard. Default 100,000.
         async_shard_entries_max: u64 async_limits.shard.entries_max,
-        /// Maximum octets of asynchronous requests kept in one shard. Default 256 MiB.
+        /// Maximum bytes of asynchronous requests stored in one shard. Default 256 MiB.
         async_shard_bytes_max: u64 async_limits.shard.octets_max,
     }
 }
@@ -314,24 +316,25 @@ section! {
     Delivery = delivery::Config {
         /// Maximum number of deliveries in flight. Default 1,024.
         deliveries_max: u64 deliveries_max,
-        /// Time limit for a contact's response. Default 10,000.
+        /// Timeout for a contact's response. Default 10,000.
         timeout_ms: u64 timeout,
-        /// Pause after the first failure. Default 500.
+        /// Retry delay after the first failure. Default 500.
         retry_min_ms: u64 retry_min,
-        /// Longest pause between tries. Default 30,000.
+        /// Maximum retry delay. Default 30,000.
         retry_max_ms: u64 retry_max,
-        /// Age of an undelivered notification at which the contact loses its subscription. Default 86,400,000 (24 h).
+        /// Age of an undelivered notification at which its subscription is deleted. Default 86,400,000 (24 h).
         give_up_after_ms: u64 give_up_after,
-        /// Time for which a contact may answer 401, 403 or 404 before it loses its subscription. Default 3,600,000 (1 h).
+        /// Time for which a contact may respond with 401, 403 or 404 before its subscription is deleted. Default
+        /// 3,600,000 (1 h).
         refused_give_up_after_ms: u64 refused_give_up_after,
-        /// Interval at which all subscriptions are checked for whether their subscribers may still read, in case their right
-        /// is that of another SCL; 0: only when a right of this SCL changes. Default 21,600,000 (6 h).
+        /// Interval for rechecking the read permission of all subscribers, which detects changes to accessRights on
+        /// other SCLs; 0: only when an accessRight on this SCL changes. Default 21,600,000 (6 h).
         rights_check_ms: u64 rights_check,
-        /// Maximum number of asynchronous requests carried out at once. Default 256.
+        /// Maximum number of asynchronous requests executed concurrently. Default 256.
         carry_out_max: u64 carry_out_max,
-        /// Time that an aggregation without delayTolerance collects notifies. Default 10,000.
+        /// Time for which an aggregation without delayTolerance collects notifications. Default 10,000.
         aggregation_window_ms: u64 aggregation_window,
-        /// Interval at which the location server is asked where a device is; 0: never. Default 900,000 (15 min).
+        /// Interval for querying the location server for a device's position; 0: never. Default 900,000 (15 min).
         positions_ms: u64 positions,
     }
 }

@@ -1,4 +1,4 @@
-//! Settings as an operator writes them, and the error messages about wrong ones.
+//! Tests for parsing settings files and for the error messages about invalid settings.
 
 #![allow(clippy::unwrap_used)]
 
@@ -35,12 +35,12 @@ fn all_nodes_may_have_the_same_settings() {
 }
 
 #[test]
-fn a_backup_is_restored_by_founders() {
+fn a_backup_is_restored_by_initial_members() {
     let checked = check(&format!("restore = \"b\"\n{SOUND}{PLAIN}")).unwrap();
     assert_eq!(
         checked.directory.restore.as_deref(),
         Some(Path::new("b")),
-        "looked at when the store is open"
+        "the backup is checked only after the store is open"
     );
     let joins = SOUND.replace("founders", "join");
     let refused = check(&format!("restore = \"b\"\n{joins}{PLAIN}")).unwrap_err();
@@ -48,7 +48,7 @@ fn a_backup_is_restored_by_founders() {
 }
 
 #[test]
-fn what_is_written_reaches_its_room() {
+fn settings_reach_the_config_of_their_module() {
     let text = format!(
         "{SOUND}{PLAIN}shards = 4\nzone = \"z\"\n[raft]\nsnapshot_after_entries = 50\nlog_keep_entries = 10\n\
          heartbeat_ms = 100\n[storage]\nwrite_behind_ms = 20\n[policy]\ncontent_bytes_max = 5\n\
@@ -62,18 +62,18 @@ fn what_is_written_reaches_its_room() {
     assert_eq!(checked.subtree.policy.content_bytes_max, 5);
     assert_eq!(checked.subtree.idle, Duration::from_millis(7));
     assert_eq!(checked.delivery.give_up_after, Duration::from_millis(9));
-    assert_eq!(checked.directory.placement.moves_max, 2, "a limit for the whole cluster stays one");
+    assert_eq!(checked.directory.placement.moves_max, 2, "a cluster-wide limit is passed on unchanged");
 }
 
 #[test]
-fn a_wrong_setting_is_named() {
+fn an_error_names_the_invalid_setting() {
     let sound = format!("{SOUND}{PLAIN}");
     for (text, said) in [
         ("listen = \"127.0.0.1:7000\"\nplaintext = true", "data: must be set"),
         ("data = \"d\"\nplaintext = true", "listen: must be set"),
         ("data = \"d\"\nlisten = \"nowhere\"", "invalid socket address"),
         ("data = \"d\"\nlisten = \"0.0.0.0:1\"\nplaintext = true", "advertise: must be set"),
-        (SOUND, "tls: either [tls] or plaintext"),
+        (SOUND, "tls: set exactly one of [tls] and plaintext"),
         (&format!("{sound}colour = \"red\""), "unknown field `colour`"),
         (&format!("{sound}[raft]\ncolour = 1"), "unknown field `colour`"),
         (&format!("{sound}[tls]\nca = \"a\""), "missing field `certificate`"),
@@ -89,26 +89,26 @@ fn a_wrong_setting_is_named() {
         (&format!("{sound}[raft]\nsnapshot_after_entries = 0"), "raft.snapshot_after_entries: must not be 0"),
         (&format!("{sound}[storage]\nlog_bytes_max = 1"), "storage.log_bytes_max: is 1"),
         (&format!("{sound}[delivery]\nretry_max_ms = 1"), "delivery.retry_max_ms: must not be less"),
-        (&format!("{sound}[delivery]\ndeliveries_max = 0"), "delivery.deliveries_max: must be more than 0"),
+        (&format!("{sound}[delivery]\ndeliveries_max = 0"), "delivery.deliveries_max: must be greater than 0"),
         (
             &format!(
                 "{SOUND}[tls]\nca = \"/absent.pem\"\ncertificate = \"/absent.pem\"\nkey = \"/absent.pem\""
             ),
             "tls: failed to read /absent.pem",
         ),
-        (&format!("{sound}[keys]\nhandover_ca = \"a\""), "keys.handover_listen: must be set, too"),
+        (&format!("{sound}[keys]\nhandover_ca = \"a\""), "keys.handover_listen: must be set with the other"),
         (
             &format!("{sound}[keys]\nhandover_listen = \"127.0.0.1:1\""),
-            "keys.kek: must be set where keys are handed over",
+            "keys.kek: must be set with keys.handover_listen",
         ),
     ] {
         let seen = check(text).map(drop).expect_err(text);
-        assert!(seen.contains(said), "{text}\nsays {seen:?}, not {said:?}");
+        assert!(seen.contains(said), "{text}\ngot {seen:?}, expected {said:?}");
     }
 }
 
 #[test]
-fn the_port_for_keys_needs_all_its_files() {
+fn the_key_handover_port_needs_all_its_files() {
     let folder = tempfile::tempdir().unwrap();
     let kek = folder.path().join("kek");
     fs::write(&kek, "5a".repeat(32)).unwrap();
@@ -127,7 +127,7 @@ fn the_port_for_keys_needs_all_its_files() {
 }
 
 #[test]
-fn options_go_before_the_file() {
+fn options_override_the_file() {
     #[derive(clap::Parser)]
     struct Program {
         #[command(flatten)]
@@ -143,7 +143,7 @@ fn options_go_before_the_file() {
         program.node.settings().unwrap().check().unwrap()
     };
     let zones = [&[][..], &["--zone=b"], &["--zone="]].map(|more| with(more).directory.zone);
-    assert_eq!(zones, ["a", "b", ""], "a zone that is not known is none");
+    assert_eq!(zones, ["a", "b", ""], "an empty --zone overrides the file");
     let checked = with(&["--listen", "127.0.0.1:1", "--founder", "127.0.0.1:1"]);
     assert_eq!(checked.listen.port(), 1);
     assert_eq!(checked.directory.founders, ["127.0.0.1:1"]);

@@ -1,4 +1,4 @@
-//! The check of a node's settings.
+//! Validation of node settings.
 
 use super::{Config, ConfigError, Raft, SectionKey, Storage, Tls, setting_error};
 use crate::{delivery, directory, handover, request, security, subtree};
@@ -6,7 +6,7 @@ use banyan_model::uri::is_http_origin;
 use banyan_net::tls::{ClientFiles, KeyFiles};
 use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
-/// Checked settings, in the form that the modules take them.
+/// Validated settings, in the form that the modules use.
 #[derive(Debug, Clone)]
 #[allow(missing_docs)]
 pub struct ValidConfig {
@@ -29,29 +29,33 @@ pub struct ValidConfig {
 }
 
 impl Config {
-    /// Checks everything, certificates and addresses included.
+    /// Validates all settings, including certificates and addresses.
     ///
     /// # Errors
-    /// [`ConfigError`] names the setting and what it must be.
+    /// [`ConfigError`] names the setting and its requirement.
     pub fn check(&self) -> Result<ValidConfig, ConfigError> {
         let missing = |setting: &str| setting_error(setting, "must be set");
         let data = self.data.clone().ok_or_else(|| missing("data"))?;
         let listen = self.listen.ok_or_else(|| missing("listen"))?;
         if self.advertise.is_none() && listen.ip().is_unspecified() {
-            return Err(setting_error("advertise", "must be set when listen is for every address"));
+            let why = format!("must be set because listen ({listen}) is a wildcard address");
+            return Err(setting_error("advertise", &why));
         }
         if self.plaintext == self.tls.is_some() {
-            let why = "either [tls] or plaintext = true, not both and not neither; `banyan certs` makes the files of [tls]";
+            let why = "set exactly one of [tls] and plaintext = true; `banyan certs` generates the files for [tls]";
             return Err(setting_error("tls", why));
         }
         if self.worker_threads > 1_024 {
-            return Err(setting_error("worker_threads", "must be at most 1024"));
+            let why = format!("must be at most 1024, but is {}", self.worker_threads);
+            return Err(setting_error("worker_threads", &why));
         }
         if self.step_down_timeout_ms > 60_000 {
-            return Err(setting_error("step_down_timeout_ms", "must be at most 60000"));
+            let why = format!("must be at most 60000, but is {}", self.step_down_timeout_ms);
+            return Err(setting_error("step_down_timeout_ms", &why));
         }
         if self.majority_wait_ms > 3_600_000 {
-            return Err(setting_error("majority_wait_ms", "must be at most 3600000"));
+            let why = format!("must be at most 3600000, but is {}", self.majority_wait_ms);
+            return Err(setting_error("majority_wait_ms", &why));
         }
         if let Some(files) = &self.tls {
             let keys = KeyFiles { certificate: files.certificate.clone(), key: files.key.clone() };
@@ -145,7 +149,7 @@ fn check_counts(subtree: &subtree::Config, request: &request::Config) -> Result<
         ("request.discovered_max", request.discovered_max),
     ];
     match counts.into_iter().find(|(_, count)| *count == 0) {
-        Some((setting, _)) => Err(setting_error(setting, "must be more than 0")),
+        Some((setting, _)) => Err(setting_error(setting, "must be greater than 0")),
         None => Ok(()),
     }
 }
@@ -153,10 +157,10 @@ fn check_counts(subtree: &subtree::Config, request: &request::Config) -> Result<
 fn check_delivery(delivery: &delivery::Config) -> Result<(), ConfigError> {
     let refuse = |key: &str, why: &str| Err(setting_error(&format!("delivery.{key}"), why));
     if delivery.deliveries_max == 0 {
-        return refuse("deliveries_max", "must be more than 0");
+        return refuse("deliveries_max", "must be greater than 0");
     }
     if delivery.timeout.is_zero() || delivery.retry_min.is_zero() {
-        return refuse("timeout_ms", "it and retry_min_ms must be more than 0");
+        return refuse("timeout_ms", "both timeout_ms and retry_min_ms must be greater than 0");
     }
     if delivery.retry_max < delivery.retry_min {
         return refuse("retry_max_ms", "must not be less than retry_min_ms");
@@ -164,7 +168,8 @@ fn check_delivery(delivery: &delivery::Config) -> Result<(), ConfigError> {
     Ok(())
 }
 
-/// Returns the error of a module that names its own field. In the file the key may have a unit at its end.
+/// Converts a module's error, which names a struct field, to one that names the key in the file. The key may have a
+/// unit suffix.
 fn section_error(section: &str, keys: &[SectionKey], field: &str, why: &str) -> ConfigError {
     let is_meant = |key: &&SectionKey| key.name.strip_suffix("_ms").unwrap_or(key.name) == field;
     let key = keys.iter().find(is_meant).map_or(field, |key| key.name);

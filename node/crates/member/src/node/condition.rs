@@ -1,4 +1,4 @@
-//! Condition of a node: readiness, status and metrics (`figures`).
+//! Node monitoring: readiness, status and metrics (`figures`).
 
 use crate::{
     admin::Probe,
@@ -50,7 +50,7 @@ pub(super) struct NodeMonitor {
     pub(super) desk: Desk,
     pub(super) rights: Arc<RightsCache>,
     pub(super) certificates: Certificates,
-    /// Groups that have metrics of their own.
+    /// Maximum number of groups with per-group metrics.
     pub(super) metrics_groups_max: Option<usize>,
     pub(super) started: Instant,
 }
@@ -76,14 +76,14 @@ impl NodeMonitor {
             Some(leader) if leader == me => "Leader",
             _ if status.learners.contains(&me) => "Learner",
             _ if status.leaderless => "Candidate",
-            // An election may be under way.
+            // An election may be in progress.
             _ => "Follower",
         }
     }
 
     async fn stats(&self) -> Stats {
         let store = self.store.clone();
-        // Reads the folder. If the runtime is shutting down, so is the caller.
+        // Reads the data directory. The task fails only if the runtime, and so the caller, is shutting down.
         tokio::task::spawn_blocking(move || store.stats()).await.unwrap_or_default()
     }
 }
@@ -114,14 +114,14 @@ impl Probe for NodeMonitor {
         match *self.disk.borrow() {
             DiskHealth::Well => {}
             DiskHealth::Short { free_bytes } => {
-                return Some(format!("the disk is nearly full: {} MiB are free", free_bytes >> 20));
+                return Some(format!("the disk is nearly full: {} MiB free", free_bytes >> 20));
             }
-            DiskHealth::Silent => return Some("the disk does not answer".to_owned()),
+            DiskHealth::Silent => return Some("the disk is unresponsive".to_owned()),
         }
         let Some(view) = self.directory.views().borrow().clone() else {
-            return Some("no directory yet".to_owned());
+            return Some("no cluster metadata yet".to_owned());
         };
-        if let Some(why) = group_not_ready("the directory", self.directory.group()) {
+        if let Some(why) = group_not_ready("the metadata group", self.directory.group()) {
             return Some(why);
         }
         // A new shard that never had a leader is briefly missing on every node.
@@ -234,8 +234,8 @@ impl Operator for NodeMonitor {
                 let mut all = BTreeMap::new();
                 for shard in shards {
                     if let Err(error) = shard.waiting(&mut all) {
-                        // The leader reports it.
-                        tracing::debug!(shard = shard.id().0, %error, "what is stored is not told");
+                        // The shard leader reports these requests.
+                        tracing::debug!(shard = shard.id().0, %error, "skipped a shard while counting stored requests");
                     }
                 }
                 all
@@ -271,7 +271,7 @@ impl Operator for NodeMonitor {
                             more |= others;
                         }
                         Err(error) => {
-                            tracing::debug!(shard = shard.id().0, %error, "subscriptions are not told");
+                            tracing::debug!(shard = shard.id().0, %error, "skipped a shard while listing subscriptions");
                         }
                     }
                 }

@@ -1,5 +1,6 @@
-//! Monitors the disk. A node whose disk is nearly full or hangs reports it and gives up its leaderships until the disk
-//! has recovered. It stays a follower, so that its groups keep their quorum, and exits only when a write really fails.
+//! Monitors the disk. A node whose disk is nearly full or hangs reports the problem and gives up its leaderships until
+//! the disk recovers. The node stays a follower so that its groups keep their quorum, and exits only when a write
+//! fails.
 
 use crate::directory::Directory;
 use banyan_raft::Groups;
@@ -11,20 +12,20 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-/// Interval of the checks.
+/// Interval between checks.
 const PERIOD: Duration = Duration::from_secs(1);
-/// Time limit for the free-space query; past it the disk counts as hung.
+/// Timeout for the free-space query, after which the disk counts as hung.
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
-/// Time limit for handing over all leaderships.
+/// Timeout for transferring all leaderships.
 const HAND_OVER_WITHIN: Duration = Duration::from_secs(5);
-/// While the disk is unwell: interval at which regained leaderships are handed over, and the time limit for it.
+/// While the disk is unhealthy: the interval and the timeout for transferring regained leaderships.
 const HAND_OVER_AGAIN: Duration = Duration::from_secs(10);
 const HAND_OVER_AGAIN_WITHIN: Duration = Duration::from_secs(1);
 
-/// The way out, for the log.
-const MORE_SPACE: &str = "make room, or lower storage.free_bytes_min";
+/// The remedy shown in the log.
+const MORE_SPACE: &str = "free disk space, or lower storage.free_bytes_min";
 
-/// Checks the disk forever and reports its state to `seen` and to the directory.
+/// Checks the disk forever and reports its health to `seen` and to the metadata group.
 pub(super) async fn monitor(
     store: Store,
     groups: Arc<Groups>,
@@ -49,19 +50,19 @@ pub(super) async fn monitor(
                         "the disk is nearly full"
                     );
                 }
-                _ => tracing::error!("the disk does not answer"),
+                _ => tracing::error!("the disk is unresponsive"),
             }
-            // Hand over at once; the directory prevents that leaderships return.
+            // Transfer leaderships immediately; the metadata group does not move them back.
             if !directory.peers().borrow().is_empty() {
                 let groups_led = groups.step_down_all(HAND_OVER_WITHIN).await;
-                tracing::info!(left = groups_led, "what this node led is handed over");
+                tracing::info!(left = groups_led, "transferred leaderships because the disk is unhealthy");
             }
             handed_over = Instant::now();
         } else if !is_well && handed_over.elapsed() >= HAND_OVER_AGAIN {
             groups.hand_over_what_can(HAND_OVER_AGAIN_WITHIN).await;
             handed_over = Instant::now();
         } else if is_well && !was_well {
-            tracing::info!("the disk is well again");
+            tracing::info!("the disk is healthy again");
         }
         tokio::time::sleep(PERIOD).await;
     }
@@ -69,7 +70,7 @@ pub(super) async fn monitor(
 
 async fn look(store: &Store) -> DiskHealth {
     let store = store.clone();
-    // If the runtime is shutting down, so is the caller.
+    // The task fails only if the runtime, and so the caller, is shutting down.
     match timeout(ANSWER_WITHIN, spawn_blocking(move || store.disk())).await {
         Ok(disk) => disk.unwrap_or(DiskHealth::Well),
         Err(_) => DiskHealth::Silent,

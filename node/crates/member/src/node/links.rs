@@ -1,5 +1,5 @@
-//! Enters the SCLs that are registered already into the index of links (`banyan_model::links`), after an upgrade or a restore.
-//! New ones are entered when they register.
+//! Backfills the link index (`banyan_model::links`) with already registered SCLs after an upgrade or a restore. New
+//! SCLs are indexed when they register.
 
 use crate::{
     directory::Directory,
@@ -14,20 +14,20 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-/// Time for registrations to end that began before the shard used the index.
+/// Time allowed for completing registrations that started before the shard enabled the index.
 const SETTLED_AFTER: Duration = Duration::from_secs(10);
-/// Pause before the shard is looked at again.
+/// Delay before the shard is checked again.
 const PAUSE: Duration = Duration::from_secs(5);
-/// Number of SCLs read at once.
+/// Number of SCLs read per page.
 const PAGE: usize = 100;
-/// Time limit for entering one.
+/// Timeout for indexing one SCL.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, thiserror::Error)]
 enum EnterError {
-    #[error("the shard does not tell its SCLs")]
+    #[error("failed to list the shard's SCLs")]
     Shard(#[from] ShardError),
-    #[error("the index does not answer")]
+    #[error("failed to update the link index")]
     Index(#[from] RequestError),
 }
 
@@ -49,11 +49,11 @@ pub(super) async fn enter_all(
             }
         }
     };
-    let on_panic = |panic| tracing::error!(%panic, "the SCLs of a shard are not entered");
+    let on_panic = |panic| tracing::error!(%panic, "failed to add a shard's SCLs to the link index");
     shards.run_each(stopping.clone(), serve, on_panic).await;
 }
 
-/// Enters the SCLs of a shard whenever this node leads it, until they have been entered once.
+/// Indexes a shard's SCLs while this node is the leader, until one pass succeeds.
 async fn serve(shard: &ShardHandle, client: &Client, directory: &Directory) {
     let mut leadership = shard.group().leadership();
     loop {
@@ -62,7 +62,7 @@ async fn serve(shard: &ShardHandle, client: &Client, directory: &Directory) {
         if is_complete || !leads || !shard.group().uses(Feature::LinkIndex) {
             tokio::select! {
                 Ok(()) = leadership.changed(), if !is_complete => {}
-                // After a restore the index is not complete, whatever it was before.
+                // A restore makes the index incomplete again, even if it was complete before.
                 () = sleep(PAUSE) => {}
             }
             continue;
@@ -77,7 +77,7 @@ async fn serve(shard: &ShardHandle, client: &Client, directory: &Directory) {
                 tracing::debug!(
                     shard = shard.id().0,
                     error = &error as &dyn Error,
-                    "its SCLs are entered later"
+                    "failed to index the shard's SCLs; will retry"
                 );
                 sleep(PAUSE).await;
             }

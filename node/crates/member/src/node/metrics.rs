@@ -1,4 +1,4 @@
-//! Metrics of a node and their names (docs/metrics.md).
+//! Node metrics and their names (docs/metrics.md).
 //!
 //! Metrics of a whole shard are reported only by its leader, so that sums over all nodes are correct.
 
@@ -10,7 +10,7 @@ use banyan_raft::GroupStatus;
 use banyan_storage::{DiskHealth, Histograms, Stats};
 use std::{collections::BTreeMap, fmt};
 
-/// A replica that lacks more entries needs a hand, as the alert has it (BanyanReplicaBehind).
+/// A replica that lags by more entries needs attention. Matches the alert BanyanReplicaBehind.
 const ENTRIES_BEHIND: u64 = 1_024;
 const ROLES: [&str; 4] = ["Leader", "Follower", "Candidate", "Learner"];
 
@@ -19,19 +19,19 @@ type PerGroup = (&'static str, &'static str, fn(&GroupStatus) -> u64);
 
 const PER_GROUP: [PerGroup; 5] = [
     ("group_term", "Raft term.", |group| group.term),
-    ("group_applied_index", "Last applied entry.", |group| group.applied_index.unwrap_or_default()),
-    ("group_committed_index", "Last entry known to be committed.", |group| {
+    ("group_applied_index", "Index of the last applied log entry.", |group| group.applied_index.unwrap_or_default()),
+    ("group_committed_index", "Index of the last log entry known to be committed.", |group| {
         group.committed_index.unwrap_or_default()
     }),
-    ("group_proposals_in_flight", "Proposals that wait for their outcome.", |group| {
+    ("group_proposals_in_flight", "Proposals awaiting their outcome.", |group| {
         group.proposals_in_flight as u64
     }),
-    ("group_stopped", "1: the replica stopped, see the log.", |group| u64::from(group.stopped.is_some())),
+    ("group_stopped", "1 if the replica has stopped; see the log.", |group| u64::from(group.stopped.is_some())),
 ];
 
 impl NodeMonitor {
     pub(super) fn figures(&self, page: &mut Page<'_>) -> fmt::Result {
-        page.gauge("ready", "Whether this node can do its part.", u64::from(self.not_ready().is_none()))?;
+        page.gauge("ready", "1 if this node is ready to serve.", u64::from(self.not_ready().is_none()))?;
         self.of_groups(page)?;
         self.of_clocks(page)?;
         self.of_requests(page)?;
@@ -45,11 +45,11 @@ impl NodeMonitor {
         let with = |role| groups.iter().filter(|group| self.role(group) == role).count();
         page.gauges(
             "groups",
-            "Replicas of this node by role.",
+            "Replicas on this node by role.",
             by("role", ROLES.map(|role| (role, with(role)))),
         )?;
         let asleep = groups.iter().filter(|group| group.asleep).count();
-        page.gauge("groups_asleep", "Replicas of this node that are idle and sleep.", asleep)?;
+        page.gauge("groups_asleep", "Sleeping (idle) replicas on this node.", asleep)?;
         let me = self.directory.node();
         let shards = self.directory.views().borrow().as_ref().map_or(0, |view| view.map.shards.shards.len());
         keep_notable(&mut groups, self.metrics_groups_max.unwrap_or_else(|| default_groups_max(shards)), me);
@@ -58,12 +58,12 @@ impl NodeMonitor {
         }
         page.gauges(
             "group_followers_behind_entries",
-            "What the replica that is furthest behind its leader lacks of the log.",
+            "Log entries by which the slowest follower lags behind the leader.",
             by("group", groups.iter().filter_map(|group| Some((group.group.0, behind(group)?)))),
         )?;
         page.gauges(
             "group_silent_voters",
-            "Replicas with a vote that do not answer their leader.",
+            "Voters that do not respond to the leader.",
             by(
                 "group",
                 groups
@@ -74,7 +74,7 @@ impl NodeMonitor {
         )?;
         page.counters(
             "group_snapshots_installed",
-            "Copies of the state that this replica got because its log was too old.",
+            "Snapshots that this replica installed because its log was too far behind.",
             by("group", groups.iter().map(|group| (group.group.0, group.snapshots_installed))),
         )
     }
@@ -85,7 +85,7 @@ impl NodeMonitor {
             offsets.map(|(node, offset_ms)| (self.directory.address_of(node), offset_ms as f64 / 1e3));
         page.gauges(
             "clock_offset_seconds",
-            "How far the clock of each member is ahead of most others, as the directory's leader sees it.",
+            "Seconds by which each member's clock is ahead of most others, as measured by the metadata group's leader.",
             by("member", seconds),
         )
     }
@@ -95,59 +95,59 @@ impl NodeMonitor {
         let desk = &self.desk;
         page.histogram(
             "request_write_seconds",
-            "How long writes took, from their arrival at this node.",
+            "Write latency, measured from arrival at this node.",
             &shards.writes,
         )?;
         page.histogram(
             "request_commit_seconds",
-            "The part of it in which a majority got them on disk and this node applied them.",
+            "Time to persist a write on a quorum and apply it on this node.",
             &shards.commits,
         )?;
         page.histogram(
             "request_read_seconds",
-            "How long reads took, from their arrival at this node.",
+            "Read latency, measured from arrival at this node.",
             &shards.reads,
         )?;
-        page.gauge("requests_waiting", "Requests at this node that wait for their answer.", desk.waiting())?;
+        page.gauge("requests_waiting", "Requests awaiting a response at this node.", desk.waiting())?;
         let refused = desk.refused().all().chain(shards.refused.all());
-        let help = "Requests that were refused because there were too many, by the setting that bounds them.";
+        let help = "Requests rejected because of overload, by the setting whose limit was reached.";
         page.counts("requests_refused", help, "limit", refused)?;
         let help =
-            "Access rights of other shards and SCLs that were needed, by whether they were remembered.";
+            "Lookups of accessRights from other shards and SCLs, by cache result.";
         page.counts("rights_lookups", help, "result", self.rights.looked_up().all())
     }
 
     fn of_storage(&self, page: &mut Page<'_>) -> fmt::Result {
         let stats: Stats = self.store.stats();
         let Histograms { log_write, log_batch, state_write } = self.store.histograms();
-        page.counter("log_syncs", "Syncs of the log.", stats.log_syncs)?;
+        page.counter("log_syncs", "Syncs of the Raft log to disk.", stats.log_syncs)?;
         page.histogram(
             "log_write_seconds",
-            "How long writing and syncing a batch of the log took.",
+            "Time to write and sync one batch of log entries.",
             log_write,
         )?;
-        page.histogram("log_batch_entries", "Entries of such a batch, of all groups together.", log_batch)?;
-        page.counter("log_entry_bytes", "Bytes of these entries.", stats.log_entry_bytes)?;
-        page.gauge("log_queue_bytes", "Bytes that wait for the log's disk.", stats.log_queue_bytes)?;
-        page.gauge("log_disk_bytes", "Bytes of the log's files.", stats.log_disk_bytes)?;
-        page.histogram("state_write_seconds", "How long a round of writing the state took.", state_write)?;
+        page.histogram("log_batch_entries", "Entries per log batch, across all groups.", log_batch)?;
+        page.counter("log_entry_bytes", "Bytes of log entries written.", stats.log_entry_bytes)?;
+        page.gauge("log_queue_bytes", "Bytes of log writes queued for the disk.", stats.log_queue_bytes)?;
+        page.gauge("log_disk_bytes", "Size of the log files in bytes.", stats.log_disk_bytes)?;
+        page.histogram("state_write_seconds", "Time to write one batch of changes to the state.", state_write)?;
         page.gauge("overlay_bytes", "Bytes of applied changes in memory.", stats.overlay_bytes)?;
-        page.counter("overlay_waits", "Commits that waited for the state's disk.", stats.overlay_waits)?;
-        page.gauge("state_disk_bytes", "Bytes of the state's files.", stats.state_disk_bytes)?;
-        page.gauge("disk_bytes", "Bytes of everything in the node's folder.", stats.disk_bytes)?;
+        page.counter("overlay_waits", "Commits that waited for state writes to disk.", stats.overlay_waits)?;
+        page.gauge("state_disk_bytes", "Size of the state files in bytes.", stats.state_disk_bytes)?;
+        page.gauge("disk_bytes", "Size of the data directory in bytes.", stats.disk_bytes)?;
         let free = stats.free_bytes.unwrap_or_default();
-        page.gauge("disk_free_bytes", "Bytes free in its file system.", free)?;
+        page.gauge("disk_free_bytes", "Free bytes in the data directory's file system.", free)?;
         let is_well = *self.disk.borrow() == DiskHealth::Well;
-        page.gauge("disk_well", "0: the disk is nearly full or does not answer.", u64::from(is_well))
+        page.gauge("disk_well", "0 if the disk is nearly full or unresponsive.", u64::from(is_well))
     }
 
     fn of_deliveries(&self, page: &mut Page<'_>) -> fmt::Result {
-        page.gauge("edges", "Edges that take deliveries.", *self.edges.borrow())?;
+        page.gauge("edges", "Edges connected to send deliveries.", *self.edges.borrow())?;
         page.counters("deliveries", "Deliveries by result.", by("result", self.deliveries.all()))?;
         let mut all = Backlog::default();
         let mut stored = BTreeMap::new();
         for shard in self.shards.all() {
-            // The leader reports it.
+            // The shard leader reports these values.
             let (Ok(backlog), Ok(kept)) = (shard.backlog(), shard.stored()) else { continue };
             all.queues += backlog.queues;
             all.entries += backlog.entries;
@@ -158,11 +158,11 @@ impl NodeMonitor {
             }
         }
         let age_ms = all.oldest.map_or(0, |oldest| clock::now().0.saturating_sub(oldest.0).max(0));
-        page.gauge("outbox_queues", "Subscriptions and others for which something waits.", all.queues)?;
-        page.gauge("outbox_entries", "What waits for them to be delivered.", all.entries)?;
+        page.gauge("outbox_queues", "Non-empty outbox queues, such as those of subscriptions.", all.queues)?;
+        page.gauge("outbox_entries", "Outbox entries awaiting delivery.", all.entries)?;
         page.gauge(
             "outbox_oldest_age_seconds",
-            "How long the oldest of it has waited.",
+            "Age of the oldest outbox entry.",
             age_ms as f64 / 1e3,
         )?;
         let requests = stored.iter().map(|(category, (requests, _))| (*category, *requests));
@@ -172,16 +172,16 @@ impl NodeMonitor {
             by("category", requests),
         )?;
         let octets = stored.iter().map(|(category, (_, octets))| (*category, *octets));
-        page.gauges("saf_bytes", "Octets of them.", by("category", octets))
+        page.gauges("saf_bytes", "Bytes of requests stored for other SCLs, by category.", by("category", octets))
     }
 }
 
-/// Returns the number of replicas with series of their own in a cluster of so many shards, unless a setting says it.
+/// Returns the default for `metrics_groups_max` in a cluster with this many shards.
 fn default_groups_max(shards: usize) -> usize {
     if shards <= 1_024 { usize::MAX } else { 16 }
 }
 
-/// Keeps the groups whose own figures say most: those that need a hand, then those that are awake.
+/// Keeps the groups whose metrics matter most: those that need attention, then those that are awake.
 fn keep_notable(groups: &mut Vec<GroupStatus>, groups_max: usize, me: NodeId) {
     if groups.len() > groups_max {
         groups.sort_by_key(|group| {
@@ -205,7 +205,7 @@ fn silent_voters(leader: &GroupStatus, me: NodeId) -> usize {
     leader.voters.iter().filter(|voter| **voter != me && !leader.answering.contains(voter)).count()
 }
 
-/// Returns how many entries the slowest follower lacks; `None` if this replica does not lead or has no followers.
+/// Returns the slowest follower's lag in entries; `None` if this replica is not the leader or has no followers.
 fn behind(leader: &GroupStatus) -> Option<u64> {
     let matched = leader.matched.values().min()?;
     Some(leader.last_index.unwrap_or_default().saturating_sub(*matched))
@@ -217,7 +217,7 @@ mod tests {
     use banyan_storage::GroupId;
 
     #[test]
-    fn groups_that_need_a_hand_are_reported_first() {
+    fn groups_that_need_attention_are_reported_first() {
         let me = NodeId(1);
         let group = |number, asleep| GroupStatus { group: GroupId(number), asleep, ..GroupStatus::default() };
         let mut groups: Vec<GroupStatus> = (0..10).map(|number| group(number, number != 4)).collect();
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_cluster_has_few_series_unless_a_setting_wants_more() {
+    fn a_large_cluster_reports_few_groups_by_default() {
         let reported = |shards: u64| {
             let group = |number| GroupStatus { group: GroupId(number), ..GroupStatus::default() };
             let mut groups: Vec<GroupStatus> = (0..=shards).map(group).collect();

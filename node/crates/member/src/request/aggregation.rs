@@ -4,8 +4,8 @@
 //! the members its address as their contact. A request through the group that changes or deletes the members'
 //! subscriptions does the same to their aggregation.
 //!
-//! No state is kept here: the name of the aggregation is derived from the request, so that a repeated request finds it,
-//! and also marks the members' subscriptions, so that they lead to it.
+//! This module keeps no state. The aggregation's name is derived from the request, so that a retry finds the
+//! aggregation. The name also marks the members' subscriptions, which links them to the aggregation.
 
 use super::{Desk, OpenRequest, call::Location};
 use crate::subtree::ShardHandle;
@@ -15,7 +15,7 @@ use banyan_model::{
 };
 use std::time::Instant;
 
-/// The part of aggregations in a fan-out.
+/// The role of aggregations in a fan-out.
 pub(super) enum Aggregation {
     None,
     /// The fan-out creates subscriptions, and this aggregation was started for them.
@@ -31,8 +31,8 @@ pub(super) enum Aggregation {
 pub(super) struct Contact {
     /// For members in this SCL.
     here: String,
-    /// For members in other SCLs; `None`: this SCL does not know under which address others reach it, and their members
-    /// notify the final contact directly.
+    /// For members in other SCLs. `None` if this SCL does not know its public address; those members then notify the
+    /// final contact directly.
     elsewhere: Option<String>,
 }
 
@@ -127,7 +127,7 @@ impl Desk {
             Ok(Ok(refused)) => return Err(refused),
             Ok(Err(error)) => {
                 let error = &error as &dyn std::error::Error;
-                tracing::debug!(%group, error, "an aggregation was not begun");
+                tracing::debug!(%group, error, "failed to start an aggregation");
                 return Err(unavailable());
             }
             Err(_) => return Err(unavailable()),
@@ -137,12 +137,12 @@ impl Desk {
         Ok(Aggregation::Begun { path, contact })
     }
 
-    /// Applies an update of the members' subscriptions to their aggregations. Members themselves refuse entities
-    /// without permission and invalid values.
+    /// Applies an update of the members' subscriptions to their aggregations. The members themselves reject
+    /// unauthorized entities and invalid values.
     ///
     /// # Errors
-    /// The response of an aggregation that could not be changed now: its settings would differ from those of the
-    /// members' subscriptions.
+    /// The response of an aggregation that is temporarily unable to apply the update. Continuing would make its
+    /// settings differ from the members' subscriptions.
     async fn update_aggregations(
         &self,
         aggregations: &[Path],
@@ -166,7 +166,7 @@ impl Desk {
         Ok(())
     }
 
-    /// Ends aggregations without members: no subscription was created, or all are deleted.
+    /// Deletes aggregations that have no member subscriptions, because none was created or all were deleted.
     pub(super) async fn settle(
         &self,
         aggregation: &Aggregation,
@@ -179,7 +179,7 @@ impl Desk {
         };
         let is_gone = |answer: &ResponsePrimitive| succeeded(answer) || answer.status == StatusCode::NotFound;
         let ended = match aggregation {
-            // A member that did not answer in time may have the subscription.
+            // A member that timed out may still have created the subscription.
             Aggregation::Begun { path, .. }
                 if !answers.iter().any(|answer| succeeded(answer) || is_unknown(answer)) =>
             {
@@ -194,7 +194,7 @@ impl Desk {
             let end = Operation::EndSubscription { path: path.clone(), final_status: None };
             let ended = tokio::time::timeout_at(deadline.into(), shard.operate(end)).await;
             if !matches!(ended, Ok(Ok(_))) {
-                tracing::warn!(aggregation = %path, "an aggregation that nobody notifies stays until its expirationTime");
+                tracing::warn!(aggregation = %path, "failed to delete an unused aggregation; it remains until its expirationTime");
             }
         }
     }
@@ -211,5 +211,5 @@ fn is_failure(answer: &ResponsePrimitive) -> bool {
 }
 
 fn unavailable() -> ResponsePrimitive {
-    Refusal::new(StatusCode::ServiceUnavailable, "the aggregation cannot be written now").into()
+    Refusal::new(StatusCode::ServiceUnavailable, "the aggregation is temporarily unavailable; retry later").into()
 }

@@ -1,4 +1,4 @@
-//! Questions to all shards: how this node asks them, and how it answers for the shards that it leads
+//! Queries to all shards: how this node sends them, and how it responds for the shards that it leads
 //! (docs/decisions/0081-nodes-answer-for-their-sleeping-shards.md).
 
 use super::{Desk, Kind, ResponsibleShard, internal::routed, pending};
@@ -24,18 +24,19 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Maximum number of members in one shard's answer.
+/// Maximum number of members in one shard's response.
 pub(super) const MEMBERS_MAX: usize = 1_000;
-/// Maximum number of addresses in one shard's answer; one step may find as many beyond it.
+/// Maximum number of addresses in one shard's response. The last search step may exceed the limit by as many again.
 const DISCOVERED_MAX: usize = 1_000;
-/// Time after which a node's answer to a discovery is sent as it is; a node that is silent for a second counts as frozen.
+/// Time after which a node sends a partial discovery response, because a node that is unresponsive for a second counts
+/// as frozen.
 const DISCOVERY_TIME_MAX: Duration = Duration::from_millis(200);
-/// Time after which every node has received a change of the map.
+/// Time within which every node receives a shard map change.
 const HEARD_WITHIN: Duration = Duration::from_millis(300);
 
 impl Desk {
-    /// Sends a query to every shard, and repeats it if a shard was split meanwhile, because a part of its content would
-    /// be missing.
+    /// Sends a query to every shard. Retries if a shard was split in the meantime, because the result would be
+    /// incomplete.
     pub(super) async fn of_all<T, A>(&self, ask: impl Fn(Vec<Extent>) -> A) -> Result<T, RequestError>
     where
         A: Future<Output = Result<T, RequestError>>,
@@ -54,7 +55,8 @@ impl Desk {
         }
     }
 
-    /// Like [`Client::ask_shards`](banyan_client::Client::ask_shards); the shards that this node leads need no message.
+    /// Like [`Client::ask_shards`](banyan_client::Client::ask_shards), but queries the shards that this node leads
+    /// locally.
     pub(super) async fn ask_shards(
         &self,
         question: &internal::Kind,
@@ -84,7 +86,7 @@ impl Desk {
         Ok(answers)
     }
 
-    /// Answers another process for the shards that this node leads.
+    /// Responds to another process's query for the shards that this node leads.
     pub(super) fn answer_node_question(
         &self,
         question: v1::NodeQuestion,
@@ -93,7 +95,7 @@ impl Desk {
     ) {
         let v1::NodeQuestion { question, shards } = question;
         let Some(question) = question.and_then(|question| question.kind) else {
-            return answer(What::Refused("unknown question".to_owned()));
+            return answer(What::Refused("unknown query type".to_owned()));
         };
         let Some(ticket) = self.register(SubtreeRoot::SclBase.slot(), deadline, Kind::Read, answer) else {
             return;
@@ -106,7 +108,7 @@ impl Desk {
         });
     }
 
-    /// Returns the answers in the order of the shards: all of them, or for a discovery at least the first.
+    /// Returns the responses in shard order: all of them, or for a discovery at least the first.
     async fn answer_shards(
         &self,
         question: &internal::Kind,
@@ -177,7 +179,7 @@ impl Desk {
         }
     }
 
-    /// Answers the questions to a whole shard that need no waiting.
+    /// Executes the whole-shard queries that never wait.
     pub(super) fn read_shard(
         &self,
         shard: &ShardHandle,
@@ -199,12 +201,12 @@ impl Desk {
             ))),
             internal::Kind::Linked(link) => Ok(scls(shard.linked(link, MEMBERS_MAX)?)),
             internal::Kind::Overlapping(link) => Ok(scls(shard.overlapping(link, MEMBERS_MAX)?)),
-            _ => Ok(What::Refused("not a question to all shards".to_owned())),
+            _ => Ok(What::Refused("this query type cannot be sent to all shards".to_owned())),
         }
     }
 }
 
-/// Answers a discovery in one shard.
+/// Executes a discovery in one shard.
 pub(super) async fn discover_in(
     shard: &ShardHandle,
     question: v1::Discover,
@@ -219,9 +221,9 @@ pub(super) async fn discover_in(
     Ok(What::Discovered(convert::discovered_to_wire(uris, next.as_ref())))
 }
 
-/// Returns the error for a shard's answer that does not fit the question.
+/// Returns the error for a shard response that does not match the query.
 pub(super) fn unexpected_answer() -> RequestError {
-    RequestError::Answer(ConversionError::Unknown { what: "answer", value: "not asked for".to_owned() })
+    RequestError::Answer(ConversionError::Unknown { what: "response", value: "does not match the query".to_owned() })
 }
 
 fn scls(references: Vec<NamedReference>) -> What {

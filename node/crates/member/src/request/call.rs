@@ -18,23 +18,23 @@ pub(super) enum Location {
     Elsewhere,
 }
 
-/// A request to another SCL or application, until its response.
+/// A pending request to another SCL or application; resolves to the response.
 pub type Exchange = Pin<Box<dyn Future<Output = ResponsePrimitive> + Send>>;
 
 /// Sends requests out of the cluster.
 pub trait OutboundClient: Send + Sync + 'static {
-    /// Sends a request to an absolute URI, whatever its target says, and returns the response: BAD_GATEWAY if there was
-    /// none, GATEWAY_TIMEOUT if there was none in time, SERVICE_UNAVAILABLE if no edge can send it now.
+    /// Sends a request to an absolute URI, ignoring the request's target, and returns the response: BAD_GATEWAY if
+    /// there was none, GATEWAY_TIMEOUT on a timeout, SERVICE_UNAVAILABLE if no edge can send it now.
     fn exchange(&self, uri: String, request: RequestPrimitive, deadline: Instant) -> Exchange;
 }
 
 impl Desk {
-    /// Sets the path out of the cluster. Only the first call has an effect.
+    /// Sets the client for outbound requests. Only the first call has an effect.
     pub fn connect(&self, outside: Arc<dyn OutboundClient>) {
         let _ = self.inner.outside.set(outside);
     }
 
-    /// Returns the path out of the cluster, which may not be set yet.
+    /// Returns the client for outbound requests, which may not be set yet.
     pub(super) fn way_out(&self) -> WayOut {
         self.inner.outside.clone()
     }
@@ -45,13 +45,13 @@ impl Desk {
         Some(view.map.scl.clone())
     }
 
-    /// Sends a request to `uri`, from which `request.target` is set. Every failure is a response.
+    /// Sends a request to `uri`, from which `request.target` is set. Failures are returned as responses.
     pub async fn call(&self, uri: &str, request: RequestPrimitive, deadline: Instant) -> ResponsePrimitive {
         self.call_as(uri, RequestId::default(), request, deadline).await
     }
 
-    /// Like [`Desk::call`], with an id of the caller's (all zero: none): inside this SCL a repeated request is carried
-    /// out only once.
+    /// Like [`Desk::call`], with a request id from the caller (all zero: none). Within this SCL, retries with the same
+    /// id are deduplicated.
     pub async fn call_as(
         &self,
         uri: &str,
@@ -91,8 +91,9 @@ impl Desk {
         }
     }
 
-    /// Carries out a request in a shard that this node leads, without the network. `None`: send it to the cluster, with
-    /// the same id. A write without an id is not started here, because repeating it there would carry it out twice.
+    /// Executes a request locally in a shard that this node leads. On `None`, the caller sends the request to the
+    /// cluster with the same id. A write without an id is not started here, because that fallback could execute it
+    /// twice.
     pub(super) async fn call_here(
         &self,
         request: &RequestPrimitive,
@@ -134,7 +135,7 @@ impl Desk {
     ) -> ResponsePrimitive {
         match self.inner.outside.get() {
             Some(outside) => outside.exchange(uri.to_owned(), request, deadline).await,
-            None => Refusal::new(StatusCode::ServiceUnavailable, "no way out of the cluster yet").into(),
+            None => Refusal::new(StatusCode::ServiceUnavailable, "outbound requests are not available yet; retry later").into(),
         }
     }
 }

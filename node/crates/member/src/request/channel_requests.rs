@@ -1,13 +1,13 @@
 //! Requests through a communicationChannel (docs/standard/resources.md 2.6), for an SCL that polls because it cannot
 //! accept connections.
 //!
-//! The edge that holds the request turns it into a requestNotify. The leader of the channel's subtree adds that to the
-//! channel's queue, through the log, and waits for the responseNotify that the owner posts to `<channel>/answer` with
-//! the same correlationID. The waiting request exists only in the leader's memory: when the leadership ends, the edge
-//! repeats it with the same id, which does not queue it twice.
+//! The edge that holds the request converts it to a requestNotify. The leader of the channel's subtree appends the
+//! requestNotify to the channel's queue, through the log, and waits for the responseNotify that the owner posts to
+//! `<channel>/answer` with the same correlationID. The pending request exists only in the leader's memory. When the
+//! leader changes, the edge retries with the same id, so the request is not queued twice.
 //!
-//! Invariants: only the owner of the channel can answer; answers to requests that do not wait any more are refused; the
-//! number of waiting requests is limited like that of other requests.
+//! Invariants: only the channel's owner can respond; responses to requests that are no longer pending are rejected;
+//! these requests count against the same limit as other requests.
 
 use super::{Desk, Kind, OpenRequest, pending, response_of};
 use crate::subtree::{ShardHandle, Write};
@@ -22,7 +22,7 @@ use banyan_proto::{
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
-/// Time reserved for sending the answer that the owner did not respond.
+/// Time reserved for reporting that the owner did not respond.
 const MARGIN: Duration = Duration::from_millis(40);
 
 impl Desk {
@@ -36,7 +36,7 @@ impl Desk {
     ) {
         let v1::Through { channel, message, correlation_id } = through;
         let Some(channel) = channel.map(Path::from) else {
-            return answer(What::Refused("no channel".to_owned()));
+            return answer(What::Refused("the request has no channel".to_owned()));
         };
         let message = match message.map(TryInto::try_into) {
             Some(Ok(message)) => message,
@@ -44,14 +44,14 @@ impl Desk {
                 let error: convert::ConversionError = error;
                 return answer(What::Refused(error.to_string()));
             }
-            None => return answer(What::Refused("no message".to_owned())),
+            None => return answer(What::Refused("the request has no message".to_owned())),
         };
         let (responsible, shard) = match self.replica_of(&channel.subtree(), claimed) {
             Ok(replica) => replica,
             Err(elsewhere) => return answer(elsewhere),
         };
         let Some(ticket) = self.register(channel.slot(), deadline, Kind::Write, answer) else { return };
-        // Start to wait before the owner can answer.
+        // Start waiting before the owner can respond.
         let mut waiting = shard.wait_for_answer(&channel, correlation_id);
         let entity = Entity(shard.scl().base.clone());
         let request = RequestPrimitive {
@@ -75,22 +75,22 @@ impl Desk {
                                 body: Body::Message(answer),
                                 ..ResponsePrimitive::status(StatusCode::Ok)
                             }),
-                            // This node does not lead any more: the next leader waits for the answer.
+                            // This node lost leadership; the next leader waits for the response.
                             Ok(None) => responsible.not_leader(None),
                             Err(_) => response_of(&not_answered().into()),
                         }
                     }
                     Ok(refused) => response_of(&unreachable(refused)),
-                    Err(_) => What::OutcomeUnknown("the reply cannot be read".to_owned()),
+                    Err(_) => What::OutcomeUnknown("failed to decode the shard's response".to_owned()),
                 },
                 Ok(Err(error)) => responsible.encode(Err(error)),
-                Err(_) => What::OutcomeUnknown("dropped without an answer".to_owned()),
+                Err(_) => What::OutcomeUnknown("the request was dropped without a response".to_owned()),
             };
             ticket.answer(what);
         });
     }
 
-    /// Accepts the response that the owner of a channel gives to a request from it.
+    /// Accepts the channel owner's response to a request that it polled.
     pub(super) fn take_answer(&self, open: OpenRequest) {
         let OpenRequest { request, shard, responsible, deadline, ticket, .. } = open;
         crate::task::spawn(async move {
@@ -110,27 +110,27 @@ fn pass_answer(shard: &ShardHandle, channel: &Path, request: RequestPrimitive) -
     let answer = match request.body {
         Body::Message(message) if message.name == "ResponseNotify" => message,
         Body::Malformed(refusal) => return refusal.into(),
-        _ => return Refusal::new(StatusCode::BadRequest, "responseNotify was expected").into(),
+        _ => return Refusal::new(StatusCode::BadRequest, "the body must be a responseNotify").into(),
     };
     let Some(correlation) = request.correlation else {
-        return Refusal::attribute("X-etsi-correlationID", "missing: which request is answered?").into();
+        return Refusal::attribute("X-etsi-correlationID", "missing; it must identify the request that this response belongs to").into();
     };
     if shard.answer(channel, &correlation.id, answer) {
         ResponsePrimitive::status(StatusCode::Ok)
     } else {
-        Refusal::new(StatusCode::NotFound, "nobody waits for this answer").into()
+        Refusal::new(StatusCode::NotFound, "no pending request has this correlationID").into()
     }
 }
 
 fn not_answered() -> Refusal {
-    Refusal::new(StatusCode::GatewayTimeout, "the SCL did not poll its channel, or did not answer, in time")
+    Refusal::new(StatusCode::GatewayTimeout, "timed out waiting for the SCL to poll its channel and respond")
 }
 
-/// Translates a refusal of the queue for an issuer that knows nothing of channels.
+/// Translates a rejection by the queue for an issuer that is unaware of channels.
 fn unreachable(refused: ResponsePrimitive) -> ResponsePrimitive {
     match refused.status {
         StatusCode::NotFound => {
-            Refusal::new(StatusCode::ServiceUnavailable, "the channel of the SCL is gone").into()
+            Refusal::new(StatusCode::ServiceUnavailable, "the SCL's channel no longer exists").into()
         }
         _ => refused,
     }

@@ -1,69 +1,71 @@
-//! Settings of the front desk.
+//! Request router settings.
 
 use banyan_model::{command::QueueLimits, deferred};
 use std::time::Duration;
 
-/// Limits and times for the requests of a node.
+/// Limits and timeouts for a node's requests.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Config {
-    /// Maximum number of submissions that wait for an answer at this node; more are refused as busy. Default 16,384.
+    /// Maximum number of submissions awaiting a response at this node; more are rejected as busy. Default 16,384.
     pub requests_max: usize,
-    /// Time by which an answer precedes its deadline: a tenth of the remaining time, but at most this. Default 50 ms.
+    /// Maximum margin by which a response precedes its deadline; the margin is otherwise a tenth of the remaining time.
+    /// Default 50 ms.
     pub margin_max: Duration,
-    /// Time after which a refused submission may be repeated. Default 200 ms.
+    /// Delay after which a rejected submission may be retried. Default 200 ms.
     pub retry_after: Duration,
-    /// Each read asks a majority of the shard's replicas first, so that not even a machine that was frozen answers with old
-    /// state. Costs a round between nodes. Default false: a leader trusts its clock.
+    /// Confirm leadership with a quorum before each read, so that even a machine that was frozen cannot return stale
+    /// state. Costs one round trip between nodes. Default false: the leader relies on its lease.
     pub majority_reads: bool,
     /// Maximum number of members of a root collection in one response to a client that cannot request pages, such as
     /// groups and other parts of the cluster itself. Default 20,000.
     pub members_max: usize,
-    /// Maximum number of shards that this node searches at once for one discovery. Default 4.
+    /// Maximum number of shards that this node reads concurrently for one listing or discovery. Default 4.
     pub gather_per_node_max: usize,
-    /// Maximum number of nodes queried at once for a listing or a discovery. Default 1,024.
+    /// Maximum number of nodes queried concurrently for one listing or discovery. Default 1,024.
     pub gather_max: usize,
-    /// Maximum number of members that one fan-out of a group addresses at once. Default 32.
+    /// Maximum number of concurrent subrequests in one group fan-out. Default 32.
     pub fan_out_concurrency: usize,
-    /// Maximum number of members that all fan-outs of this node address at once. Default 512.
+    /// Maximum number of concurrent subrequests in all fan-outs on this node. Default 512.
     pub fan_out_node_concurrency: usize,
-    /// Maximum number of fan-outs that this node remembers, so that no group is expanded twice in one of them; further
-    /// ones are refused. Default 16,384.
+    /// Maximum number of fan-outs that this node tracks so that none expands a group twice; further fan-outs are
+    /// rejected. Default 16,384.
     pub fan_outs_max: usize,
-    /// Maximum octets of members' responses in one aggregated response. Default 8 MiB.
+    /// Maximum bytes of member responses in one aggregated response. Default 8 MiB.
     pub fan_out_bytes_max: usize,
     /// Maximum number of members of a group. Default 10,000.
     pub group_members_max: usize,
-    /// `http(s)://host[:port]` of this SCL for other SCLs, where members of a group notify an aggregation. Default:
-    /// `http://` and the first authority. Without both they notify the final contact directly.
+    /// `http(s)://host[:port]` at which group members on other SCLs notify an aggregation on this SCL. Default:
+    /// `http://` and the first authority. If neither is set, members notify the final contact directly.
     pub public_uri: Option<String>,
     /// SCL-ID of the registered SCL that receives requests for SCLs that are not registered here. Default: none, and
-    /// such requests are answered with NOT_FOUND. Only for a cluster of one shard.
+    /// such requests fail with NOT_FOUND. Only for a single-shard cluster.
     pub others_by: Option<String>,
-    /// Maximum number of addresses in a discovery response, whatever maxSize it asks for. Default 1,000.
+    /// Maximum number of addresses in a discovery response, regardless of the requested maxSize. Default 1,000.
     pub discovered_max: usize,
-    /// Time that a right from another shard may be cached, counted from the query to its owner. A revocation takes
-    /// effect everywhere within it. Default 1 s.
+    /// Time for which an accessRight from another shard may be cached, counted from the query to its owner. A
+    /// revocation takes effect everywhere within this time. Default 1 s.
     pub rights_lease: Duration,
-    /// Time that a right from another SCL, or a failure to retrieve it, may be cached. Default 10 s.
+    /// Time for which an accessRight from another SCL, or a failure to retrieve it, may be cached. Default 10 s.
     pub rights_elsewhere_lease: Duration,
-    /// Time limit for retrieving a right from its owner. Default 3 s: a failover takes less than two.
+    /// Timeout for retrieving an accessRight from its owner. Default 3 s, because a failover takes less than 2 s.
     pub rights_timeout: Duration,
-    /// Maximum number of cached rights from other shards. Default 10,000.
+    /// Maximum number of cached accessRights from other shards. Default 10,000.
     pub rights_max: usize,
-    /// Maximum number of long polls waiting at this node, in addition to the requests; more are refused. Default
+    /// Maximum number of long polls waiting at this node, in addition to `requests_max`; more are rejected. Default
     /// 16,384.
     pub polls_max: usize,
-    /// Maximum number of observers of containers at this node: live streams and subscriptions that edges serve. Default
+    /// Maximum number of container watches at this node: live streams and subscriptions that edges serve. Default
     /// 65,536.
     pub observers_max: usize,
-    /// Maximum number of long polls waiting at one channel; more are refused. Default 4.
+    /// Maximum number of long polls waiting at one channel; more are rejected. Default 4.
     pub polls_per_channel_max: usize,
-    /// Time after which a message that a poll received without confirming it is handed out again. Default 5 s.
+    /// Time after which a polled but unacknowledged message is redelivered. Default 5 s.
     pub poll_redelivery: Duration,
-    /// Time that the response to an asynchronous request is kept for clients that repeat the request. Default 300 s.
+    /// Time for which the response to an asynchronous request is retained for clients that repeat the request. Default
+    /// 300 s.
     pub async_lifetime: Duration,
-    /// Limits for stored asynchronous requests and their responses; more are refused. Default: 1,000 with 8 MiB for a
-    /// requestingEntity, 100,000 with 256 MiB in a shard.
+    /// Limits for stored asynchronous requests and their responses; more are rejected. Default: 1,000 requests and 8
+    /// MiB per requestingEntity, 100,000 requests and 256 MiB per shard.
     pub async_limits: deferred::Limits,
 }
 
@@ -103,7 +105,7 @@ impl Default for Config {
 }
 
 impl Config {
-    /// Refuses invalid settings.
+    /// Validates the settings.
     ///
     /// # Errors
     /// Names the setting and its requirement.

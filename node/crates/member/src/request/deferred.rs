@@ -1,8 +1,9 @@
-//! Admission of asynchronous requests (docs/standard/procedures.md 17); the courier of their shard carries them out.
+//! Admission of asynchronous requests (docs/standard/procedures.md 17), which their shard's dispatcher executes later.
 //!
-//! Such a request belongs to the subtree of its requestingEntity (`deferred::home`), so that this node leads all state
-//! about it. A repeated request is answered from that state without a log entry. A new request becomes an entry, and is
-//! answered as accepted once that is committed. Its target is neither read nor authorised before it is carried out.
+//! An asynchronous request belongs to the subtree of its requestingEntity (`deferred::home`), so that one leader holds
+//! all of its state. A repeated request is served from that state without a log entry. A new request becomes a log
+//! entry and is reported as accepted once the entry is committed. Its target is neither read nor authorized until the
+//! request is executed.
 
 use super::{Desk, Kind, RoutedRequest, fan_out::delayed, parameter_changes::may_change_device, response_of};
 use crate::clock;
@@ -17,12 +18,12 @@ use banyan_proto::{convert, release::Feature, v1::answer::What};
 use std::time::Instant;
 
 impl Desk {
-    /// Stores a request, or answers a repeated one.
+    /// Stores a new request, or responds to a repeated one.
     pub(super) fn defer(&self, routed: RoutedRequest, correlation: Correlation) {
         let RoutedRequest { mut request, shard, responsible, deadline, answer, .. } = routed;
         request.correlation = None;
         if request.readings_query().is_some() {
-            let refusal = Refusal::new(StatusCode::NotImplemented, "readings: are answered at once only");
+            let refusal = Refusal::new(StatusCode::NotImplemented, "readings: cannot be queried in an asynchronous request");
             return answer(response_of(&refusal.into()));
         }
         if !shard.group().uses(Feature::Readings) {
@@ -79,9 +80,9 @@ impl Desk {
         });
     }
 
-    /// Returns how long a response is kept after it needs no more sending, and the earliest time at which it may be
-    /// deleted. An SCL that forwarded the request fetches the response itself, and stops asking after the delay that it
-    /// named.
+    /// Returns how long a response is retained once it no longer has to be sent, and the earliest time at which it may
+    /// be deleted. An SCL that forwarded the request fetches the response itself, and stops polling after the delay
+    /// that it specified.
     fn remembers(
         &self,
         request: &RequestPrimitive,
@@ -104,11 +105,11 @@ impl Desk {
         self.inner.config.async_limits
     }
 
-    /// Carries out a stored request. Inside this SCL it is carried out only once, however often it is repeated with the
-    /// same id; a request to another SCL or an application is sent again if its outcome is unknown.
+    /// Executes a stored request. Within this SCL, retries with the same id are deduplicated. A request to another SCL
+    /// or an application is sent again if its outcome is unknown.
     ///
     /// # Errors
-    /// The outcome is unknown: repeat the call later. The value is the response to give if there is no time left.
+    /// The outcome is unknown, so retry later. The value is the response to return if no time is left.
     pub async fn carry_out(
         &self,
         id: RequestId,
@@ -146,7 +147,7 @@ impl Desk {
     }
 }
 
-/// Returns the state of a non-blocking request of oneM2M: its note as `info`, its time, and its encoded answer if it has one.
+/// Returns the state of a oneM2M non-blocking request: its note as `info`, its time, and its encoded response, if any.
 fn state(request: Option<DeferredRequest>) -> ResponsePrimitive {
     let Some(request) = request.filter(|request| !request.note.is_empty()) else {
         return Refusal::not_found().into();
@@ -162,12 +163,14 @@ fn state(request: Option<DeferredRequest>) -> ResponsePrimitive {
     }
 }
 
-/// Returns the delay for a change that a managed device has to make first. Until it is over, the request is tried again.
+/// Returns the tolerated delay for a change that a managed device must apply first. The request is retried until the
+/// delay expires.
 pub(crate) fn tolerated(request: &RequestPrimitive) -> Option<Trpdt> {
     delayed::last_attempt(request).or(request.trpdt.filter(|_| may_change_device(request)))
 }
 
-/// Names a new child of a root collection before the request is logged: the name must be the same in every repetition.
+/// Names a new child of a root collection before the request is logged, because the name must be the same in every
+/// retry.
 fn name_child(request: &mut RequestPrimitive) {
     if request.subtree().is_some() {
         return;

@@ -1,7 +1,7 @@
-//! Actions of ETSI's management objects that a managed device carries out (docs/device-management.md).
+//! Actions of ETSI management objects that a managed device executes (docs/device-management.md).
 //!
-//! An action begins in the tree, and the resource above it reports it. Then the device gets a command of the same effect, whose
-//! end is reported there, too; or its parameters are changed at once.
+//! An action starts in the tree, and the resource above the action reports its status. The device then either receives
+//! an equivalent command, whose completion is reported in the same resource, or has its parameters changed immediately.
 
 use super::{Desk, RoutedRequest, response_of};
 use crate::subtree::ShardHandle;
@@ -14,7 +14,8 @@ use std::time::Instant;
 use xxhash_rust::xxh3::xxh3_64;
 
 impl Desk {
-    /// Wraps the answer callback of an EXECUTE so that the device carries out the action that has begun.
+    /// Wraps the response callback of an EXECUTE so that the device executes the action once it has started in the
+    /// tree.
     pub(super) fn with_device_action(&self, routed: RoutedRequest) -> RoutedRequest {
         let action = routed.request.target.clone();
         let is_action = routed.request.method == Method::Execute
@@ -51,7 +52,7 @@ impl Desk {
         deadline: Instant,
     ) -> Result<(), Refusal> {
         let not_now = |_| {
-            Refusal::new(StatusCode::ServiceUnavailable, "the action has begun, and not reached the device")
+            Refusal::new(StatusCode::ServiceUnavailable, "the action has started but has not reached the device")
         };
         let address = shard.scl().address(action);
         let outcome = match shard.device_action(action).map_err(not_now)? {
@@ -62,7 +63,7 @@ impl Desk {
             }
             Some(DeviceAction::Command { command, mut arguments }) => {
                 arguments.push((execute::ACTION.to_owned(), address.clone()));
-                // A repetition of the request begins the same command.
+                // A derived id makes a retry of the request start the same command.
                 let key = format!("action {} {}", id.session, id.sequence);
                 let id = RequestId { session: xxh3_64(key.as_bytes()).max(1), sequence: 1, acked_below: 0 };
                 let target = command.child("execEnable");
@@ -73,7 +74,7 @@ impl Desk {
                 };
                 let answer = self.call_as(&shard.scl().address(&target), id, request, deadline).await;
                 match answer.status {
-                    // Its end is reported later.
+                    // Completion is reported later.
                     StatusCode::Accepted => return Ok(()),
                     status => Err(Refusal::new(status, answer.info)),
                 }

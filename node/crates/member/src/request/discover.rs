@@ -1,4 +1,4 @@
-//! Discovery over the cluster: every shard returns its matches, filtered by the rights of the requestingEntity.
+//! Cluster-wide discovery: every shard returns its matches, filtered by the requestingEntity's permissions.
 
 use super::{Desk, all_shards::unexpected_answer};
 use banyan_client::{RequestError, ShardPlace};
@@ -13,15 +13,15 @@ use banyan_proto::{
 };
 use std::{collections::HashSet, time::Instant};
 
-/// Number of addresses requested from all nodes at once, about a megabyte, and the least from one of them.
+/// Number of addresses requested from all nodes in one round (about a megabyte), and the minimum from one node.
 const PAGE: usize = 8_000;
 const PAGE_MIN: usize = 16;
-/// Maximum number of matches before the first one of an answer; all of them are found again for it.
+/// Maximum offset of a search. Each request has to find all skipped matches again.
 const SKIPPED_MAX: usize = 10_000;
 
 impl Desk {
-    /// Completes sclBase's own response with the matches of all shards. Memory holds a page for each node, and the
-    /// response with one address more than it may contain, which shows that there are more.
+    /// Completes sclBase's own response with the matches of all shards. Memory holds one page per node and the
+    /// response, plus one extra address that shows whether the response is truncated.
     pub(super) async fn with_discovered(
         &self,
         response: ResponsePrimitive,
@@ -50,7 +50,7 @@ impl Desk {
         }
     }
 
-    /// Answers a search by the filter of oneM2M. The matches keep their order, so that a client can ask for the next ones.
+    /// Executes a search with a oneM2M filter. The matches keep their order so that a client can page through them.
     pub(super) async fn searched(
         &self,
         entity: &Entity,
@@ -60,7 +60,7 @@ impl Desk {
         let (skipped, wanted) =
             search.filter.as_ref().map_or((0, None), |filter| (filter.skipped, filter.results_max));
         if skipped > SKIPPED_MAX {
-            let why = format_args!("at most {SKIPPED_MAX}; go on by time, with cra");
+            let why = format_args!("must be at most {SKIPPED_MAX}, but is {skipped}; use cra to page by time");
             return Refusal::attribute("ofst", why).into();
         }
         let wanted = wanted.unwrap_or(usize::MAX).min(self.inner.config.discovered_max);
@@ -89,15 +89,15 @@ impl Desk {
                 ResponsePrimitive { retarget: Some(retarget), ..ResponsePrimitive::status(StatusCode::Ok) }
             }
             Ok(None) => {
-                let why = "searchPrefix: neither below this sclBase nor of a registered SCL";
+                let why = "searchPrefix: must be below this sclBase or belong to a registered SCL";
                 Refusal::new(StatusCode::NotFound, why).into()
             }
             Err(error) => error.response(),
         })
     }
 
-    /// Returns the matches in the order of the shards: one more than `addresses_max` if there are so many, and the first
-    /// ones if the search is by oneM2M. Each original appears once, even if it has several announcements.
+    /// Returns up to `addresses_max + 1` matches in shard order; for a oneM2M search, these are the first matches. Each
+    /// original resource appears once, even if it has several announcements.
     async fn discover(
         &self,
         entity: &Entity,
@@ -136,7 +136,7 @@ impl Desk {
 struct ShardSearch {
     shard: Extent,
     addresses: Vec<String>,
-    /// `None` when no more are needed from it.
+    /// `None` when no more matches are needed from the shard.
     next: Option<ShardPlace>,
 }
 
@@ -146,7 +146,7 @@ impl ShardSearch {
     }
 }
 
-/// Gives up all that comes after the first `count` different addresses. Returns false if there are not so many yet.
+/// Discards everything after the first `count` distinct addresses. Returns false if there are fewer so far.
 fn cut(searches: &mut Vec<ShardSearch>, count: usize) -> bool {
     let mut distinct_addresses = HashSet::new();
     let end = searches.iter().enumerate().find_map(|(position, search)| {
@@ -160,7 +160,8 @@ fn cut(searches: &mut Vec<ShardSearch>, count: usize) -> bool {
     true
 }
 
-/// Returns those of all shards that a search concerns. The resources of a subtree are in one shard, which may have changed since.
+/// Returns the shards that a search must query. A subtree's resources are all in one shard, although that shard may
+/// have changed in the meantime.
 fn concerned(shards: Vec<Extent>, search: &Search) -> Vec<Extent> {
     if search.prefix.holds_subtrees() {
         return shards;

@@ -1,15 +1,14 @@
 //! membersContent: a request to a group becomes a request to each of its members, and their responses become one
 //! response (docs/standard/procedures.md 9.2).
 //!
-//! The group's leader authorises the request, reads the members and sends each of them the issuer's request, with the
-//! same method, body, criteria and requestingEntity; the host of a member authorises again. None of this is in the
-//! group's log. The leader may change in between, so correctness must not depend on state here: each member's part has
-//! an id derived from that of the whole request (`group::part_id`), and the member's own shard knows whether it has
-//! carried it out.
+//! The group's leader authorizes the request, reads the members and sends each of them the issuer's request, with the
+//! same method, body, criteria and requestingEntity. Each member's host authorizes it again. None of this is in the
+//! group's log. The leader may change midway, so correctness must not depend on state here: each subrequest has an id
+//! derived from the id of the whole request (`group::part_id`), and the member's own shard deduplicates by that id.
 //!
-//! Invariants: there is one response, before the deadline, whatever the members do; a group is expanded once for each
-//! groupRequestIdentifier; limits apply to the fan-outs of a node, the members addressed at once (by one fan-out and by
-//! all), and the octets of a response.
+//! Invariants: there is one response, before the deadline, whatever the members do; a group is expanded once per
+//! groupRequestIdentifier; limits apply to the fan-outs on a node, concurrent subrequests (per fan-out and in total),
+//! and the size of a response.
 
 pub(super) mod delayed;
 
@@ -29,7 +28,7 @@ use std::time::{Duration, Instant};
 
 /// Name of the aggregated response.
 const RESPONSES: &str = "MembersContentResponses";
-/// Time reserved for combining the responses: a tenth of the remaining time, at most this.
+/// Maximum time reserved for combining the responses; the margin is otherwise a tenth of the remaining time.
 const MARGIN_MAX: Duration = Duration::from_millis(250);
 /// Maximum length of a groupRequestIdentifier.
 const IDENTIFIER_MAX: usize = 128;
@@ -55,13 +54,13 @@ struct MemberRequest<'a> {
 }
 
 impl Desk {
-    /// Carries out a request that may be addressed to the members of a group. If the tree shows that it is not, it is
-    /// handled like any other.
+    /// Executes a request that may be addressed to a group's members. If the tree shows that it is not, the request is
+    /// handled normally.
     pub(super) fn fan_out(&self, mut open: OpenRequest) {
         let desk = self.clone();
         crate::task::spawn(async move {
             let mutating = open.request.method != Method::Retrieve && open.id.session != 0;
-            // A repetition while the first request is in progress, or after its response was lost.
+            // A retry may arrive while the first request is in progress, or after its response was lost.
             let running = match mutating.then(|| desk.inner.fan_outs.begin(open.id)) {
                 Some(FanOutStart::Again(answer)) => {
                     if let Some(answer) = answer.wait().await {
@@ -103,12 +102,14 @@ impl Desk {
             return refusal.into();
         }
         if open.request.readings_query().is_some() {
-            let info = "readings: are read from one container at a time";
+            let info = "readings: cannot be queried through a group; query each container";
             return Refusal::new(StatusCode::NotImplemented, info).into();
         }
         let identifier = match open.request.group_request.take() {
             Some(identifier) if identifier.is_empty() || identifier.len() > IDENTIFIER_MAX => {
-                return Refusal::attribute("groupRequestIdentifier", "is empty or too long").into();
+                let length = identifier.len();
+                let why = format_args!("must be 1 to {IDENTIFIER_MAX} bytes long, but has {length}");
+                return Refusal::attribute("groupRequestIdentifier", why).into();
             }
             Some(identifier) => identifier,
             None => format!("{:032x}", rand::random::<u128>()),
@@ -152,8 +153,8 @@ impl Desk {
         fan_out.aggregate(answers)
     }
 
-    /// Removes members from the group that were deleted through it. If that fails, the group lists addresses without a
-    /// resource, as it may at any time.
+    /// Removes members that were deleted through the group from its member list. If that fails, the group lists
+    /// dangling addresses, which is always allowed.
     async fn remove(&self, group: &Path, members: Vec<String>, shard: &ShardHandle, deadline: Instant) {
         if members.is_empty() {
             return;
@@ -162,9 +163,9 @@ impl Desk {
         let result = tokio::time::timeout_at(deadline.into(), shard.operate(operation)).await;
         if let Ok(Err(error)) = result {
             let error = &error as &dyn std::error::Error;
-            tracing::warn!(%group, error, "members that were deleted stay listed");
+            tracing::warn!(%group, error, "failed to remove deleted members from the group");
         } else if result.is_err() {
-            tracing::warn!(%group, "members that were deleted stay listed: no time was left");
+            tracing::warn!(%group, "timed out removing deleted members from the group");
         }
     }
 }
@@ -185,12 +186,12 @@ impl FanOut<'_> {
     async fn ask(&self, member: &str) -> ResponsePrimitive {
         let uri = self.part.uri(member);
         if self.part.request.onem2m.is_some() && self.desk.local(&uri).is_none() {
-            return Refusal::new(StatusCode::NotImplemented, "oneM2M does not reach members at other SCLs")
+            return Refusal::new(StatusCode::NotImplemented, "a oneM2M request cannot be sent to members on other SCLs")
                 .into();
         }
         let exchange = async {
-            // Requests that expand another group take no permit: they wait for others that need one, which could
-            // deadlock.
+            // Requests that expand another group acquire no permit: they wait for subrequests that need one, which
+            // could deadlock.
             let expands = self.desk.local(&uri).is_some_and(|path| group::leads_to_members(&path));
             let _room = if expands { None } else { self.desk.inner.fan_out_permits.acquire().await.ok() };
             let id = group::part_id(self.id, self.group, member);
@@ -205,7 +206,7 @@ impl FanOut<'_> {
                     Location::Here(_) => StatusCode::RequestTimeout,
                     Location::Elsewhere => StatusCode::GatewayTimeout,
                 };
-                Refusal::new(status, "the member did not answer in time").into()
+                Refusal::new(status, "the member did not respond in time").into()
             }
         }
     }
@@ -241,20 +242,20 @@ impl<'a> MemberRequest<'a> {
         format!("{}{}", member.trim_end_matches('/'), self.suffix)
     }
 
-    /// Returns one member's part of the response. If there is no space left, the content of a RETRIEVE is refused, and
-    /// a write only reports its status.
+    /// Returns one member's entry in the response. If the size limit is reached, a RETRIEVE reports an error instead of
+    /// the content, and a write reports only its status.
     fn status(&self, member: &str, mut answer: ResponsePrimitive, room: &mut usize) -> Struct {
         let mut document = self.document(&answer);
         if document.as_ref().is_some_and(|(_, bytes)| bytes.len() > *room) {
             document = None;
             if self.request.method == Method::Retrieve {
-                let info = "the answers of the members before this one fill the aggregated answer";
+                let info = "the aggregated response reached its size limit (request.fan_out_bytes_max)";
                 answer = Refusal::new(StatusCode::Forbidden, info).into();
             }
         }
         let text = |text: &str| Value::Text(text.to_owned());
         let name = match answer.status {
-            // A free string here, unlike in notify (docs/standard/sources.md D-2).
+            // This field is a free-form string, unlike in `notify` (docs/standard/sources.md D-2).
             StatusCode::Created => "STATUS_CREATED",
             status => status_name(status),
         };
@@ -274,7 +275,7 @@ impl<'a> MemberRequest<'a> {
     /// Returns the member's response as it would have been sent over HTTP.
     fn document(&self, answer: &ResponsePrimitive) -> Option<(String, Bytes)> {
         if self.request.onem2m.is_some() {
-            // The edge writes it, in the words of oneM2M.
+            // The edge converts the response to its oneM2M representation.
             return Some(("application/x-protobuf".to_owned(), convert::response_to_bytes(answer)));
         }
         if let Body::Raw { content_type, bytes } = &answer.body {
@@ -291,8 +292,8 @@ impl<'a> MemberRequest<'a> {
     }
 }
 
-/// Names a child of a root collection that has no name. The name determines the responsible shard, so it must be the
-/// same when the part is repeated.
+/// Names an unnamed child of a root collection. The name determines the responsible shard, so it must be the same when
+/// the subrequest is retried.
 fn name_child(request: &mut RequestPrimitive, id: RequestId, group: &Path) {
     if request.method != Method::Create {
         return;

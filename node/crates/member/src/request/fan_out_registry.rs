@@ -1,9 +1,9 @@
-//! Fan-outs that this node has started: their responses for repeated requests, and their identifiers, so that no group
-//! is expanded twice in one of them.
+//! Fan-outs that this node has started: their responses, for retries, and their identifiers, so that no fan-out expands
+//! a group twice.
 //!
-//! Correctness does not depend on this memory: another leader does not have it. If a request is repeated there, the
-//! members receive the same ids again, and those of this cluster recognise them. A group that is reached again through
-//! another leader is expanded once more, at most once for each leader during one request.
+//! Correctness does not depend on this registry, because a new leader does not have it. If a request is retried there,
+//! the members receive the same ids again, and members in this cluster deduplicate them. A group that is reached again
+//! through another leader is expanded again, at most once per leader during one request.
 
 use super::fan_out::delayed::UnfinishedFanOuts;
 use banyan_model::{Path, Refusal, RequestId, StatusCode};
@@ -16,9 +16,9 @@ use std::{
 };
 use tokio::sync::watch;
 
-/// Time that a response is kept for repeated requests, and an identifier beyond the deadline of its request.
+/// Time for which a response is retained for retries, and an identifier beyond its request's deadline.
 const KEEP: Duration = Duration::from_secs(5);
-/// Maximum octets of stored responses.
+/// Maximum bytes of stored responses.
 const ANSWERS_BYTES_MAX: usize = 32 << 20;
 
 pub(super) struct FanOutRegistry {
@@ -44,13 +44,14 @@ enum Key {
 
 type Answer = watch::Receiver<Option<Bytes>>;
 
-/// Result of the check whether a fan-out has been started before.
+/// Whether a fan-out is new or a retry.
 pub(super) enum FanOutStart {
     First(RunningFanOut),
     Again(FanOutWaiter),
 }
 
-/// A running fan-out. It passes its response to all repeated requests, and is forgotten if it ends without one.
+/// A running fan-out, which passes its response to all retries. If dropped without a response, it is removed from the
+/// registry.
 pub(super) struct RunningFanOut {
     fanned: Arc<FanOutRegistry>,
     key: (u64, u64),
@@ -60,7 +61,7 @@ pub(super) struct RunningFanOut {
 pub(super) struct FanOutWaiter(Answer);
 
 impl FanOutRegistry {
-    /// Creates a memory for at most `max` identifiers and `max` responses.
+    /// Creates a registry for at most `max` identifiers and `max` responses.
     pub(super) fn new(max: usize) -> Arc<FanOutRegistry> {
         Arc::new(FanOutRegistry { max, records: Mutex::default(), unfinished: UnfinishedFanOuts::default() })
     }
@@ -81,7 +82,7 @@ impl FanOutRegistry {
     /// Records that `group` is expanded for this identifier.
     ///
     /// # Errors
-    /// Another request has already expanded it for the same identifier, or too many fan-outs are in progress.
+    /// Another request has already expanded the group for the same identifier, or too many fan-outs are in progress.
     pub(super) fn expand(
         &self,
         group: &Path,
@@ -95,7 +96,7 @@ impl FanOutRegistry {
         match records.expanded.get(&key) {
             Some(before) if id.session != 0 && same(*before, id) => return Ok(()),
             Some(_) => {
-                let why = "this group has handled it";
+                let why = "this group has already handled a request with this identifier";
                 return Err(Refusal::attribute("groupRequestIdentifier", why));
             }
             None => {}
@@ -111,7 +112,7 @@ impl FanOutRegistry {
 
 #[cfg(test)]
 impl FanOutRegistry {
-    /// Forgets everything, like a new leader.
+    /// Clears the registry, as a leader change does.
     pub(super) fn forget_all(&self) {
         *self.records.lock() = FanOutRecords::default();
     }
@@ -147,7 +148,7 @@ impl FanOutRecords {
 }
 
 impl RunningFanOut {
-    /// Stores the response and passes it on.
+    /// Stores the response and passes it to waiting retries.
     pub(super) fn end(self, answer: Bytes) {
         let mut records = self.fanned.records.lock();
         let fits = records.answers_bytes + answer.len() <= ANSWERS_BYTES_MAX
@@ -173,7 +174,7 @@ impl Drop for RunningFanOut {
 }
 
 impl FanOutWaiter {
-    /// Waits for the response; `None` if the fan-out ended without one.
+    /// Waits for the response; `None` if the fan-out was dropped without one.
     pub(super) async fn wait(mut self) -> Option<Bytes> {
         self.0.wait_for(Option::is_some).await.ok().and_then(|answer| answer.clone())
     }
@@ -188,20 +189,20 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_asks_again_gets_the_answer_of_the_first() {
+    async fn a_retry_gets_the_response_of_the_first_attempt() {
         let fanned = FanOutRegistry::new(8);
-        let FanOutStart::First(running) = fanned.begin(id(1)) else { panic!("the first is the first") };
-        let FanOutStart::Again(early) = fanned.begin(id(1)) else { panic!("the second is not") };
+        let FanOutStart::First(running) = fanned.begin(id(1)) else { panic!("expected First") };
+        let FanOutStart::Again(early) = fanned.begin(id(1)) else { panic!("expected Again") };
         running.end(Bytes::from_static(b"done"));
-        let FanOutStart::Again(late) = fanned.begin(id(1)) else { panic!("nor the third") };
+        let FanOutStart::Again(late) = fanned.begin(id(1)) else { panic!("expected Again") };
         assert_eq!(early.wait().await.as_deref(), Some(&b"done"[..]));
         assert_eq!(late.wait().await.as_deref(), Some(&b"done"[..]));
 
-        let FanOutStart::First(given_up) = fanned.begin(id(2)) else { panic!("another is another") };
-        let FanOutStart::Again(waiting) = fanned.begin(id(2)) else { panic!("its second is not the first") };
+        let FanOutStart::First(given_up) = fanned.begin(id(2)) else { panic!("expected First") };
+        let FanOutStart::Again(waiting) = fanned.begin(id(2)) else { panic!("expected Again") };
         drop(given_up);
         assert_eq!(waiting.wait().await, None);
-        assert!(matches!(fanned.begin(id(2)), FanOutStart::First(_)), "without an answer it may begin again");
+        assert!(matches!(fanned.begin(id(2)), FanOutStart::First(_)), "a dropped fan-out can restart");
     }
 
     #[test]
@@ -220,6 +221,6 @@ mod tests {
 
         let past = FanOutRegistry::new(1);
         assert_eq!(past.expand(&g, "a1", id(1), Instant::now() - 2 * KEEP), Ok(()));
-        assert_eq!(past.expand(&g, "a1", id(2), soon), Ok(()), "forgotten after its time");
+        assert_eq!(past.expand(&g, "a1", id(2), soon), Ok(()), "the identifier has expired");
     }
 }

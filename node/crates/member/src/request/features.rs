@@ -1,7 +1,8 @@
-//! Requests that depend on a feature which the log of their shard does not use yet (docs/decisions/0038).
+//! Requests that depend on a feature that their shard's log does not use yet (docs/decisions/0038).
 //!
-//! A shard records the features of the cluster shortly after its first election, or after the cluster has enabled them. Until
-//! then such a request waits, as it does during an election. While the cluster itself lacks the feature, it is rejected.
+//! A shard records the cluster's features shortly after its first election, or after the cluster enables them. Until
+//! then such a request waits, as it does during an election. If the cluster itself lacks the feature, the request is
+//! rejected.
 
 use super::{Desk, RoutedRequest, response_of};
 use banyan_model::{
@@ -10,7 +11,7 @@ use banyan_model::{
 };
 use banyan_proto::{release::Feature, v1::answer::What};
 
-/// Retry-After of a request that needs the end of an upgrade.
+/// Retry-After for a request that must wait for an upgrade to finish.
 const RETRY_AFTER_MS: u32 = 5_000;
 
 impl Desk {
@@ -18,7 +19,7 @@ impl Desk {
     pub(super) fn check_features(&self, routed: &RoutedRequest) -> Option<What> {
         let RoutedRequest { request, shard, responsible, .. } = routed;
         let required = required(request);
-        // A log without the oldest feature is new, and is about to record all of them. Every write is affected by some.
+        // A log without the oldest feature is new and is about to record all features. Some of them affect every write.
         let awaited = required.or((request.method != Method::Retrieve).then_some(Feature::Placement))?;
         let group = shard.group();
         if group.uses(awaited) {
@@ -35,13 +36,14 @@ impl Desk {
     }
 }
 
-/// Returns the feature without which a request would lose something that its sender asked for.
+/// Returns the feature without which part of the request would be ignored.
 fn required(request: &RequestPrimitive) -> Option<Feature> {
     if request.onem2m.is_some() {
         return Some(Feature::OneM2m);
     }
     let Some(ReadingsRequest::Store { span, once, is_retained }) = request.readings else { return None };
-    // Without `once` this is an ordinary create, to which the edge has added what it found. Every release accepts those.
+    // Without `once`, this is an ordinary create to which the edge has added what it extracted. Every release accepts
+    // that.
     let is_required = request.target.name() == Some(READINGS) || once && (span.is_some() || is_retained);
     is_required.then_some(Feature::Readings)
 }

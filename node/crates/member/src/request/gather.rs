@@ -1,7 +1,7 @@
 //! Listing of a root collection, whose members are spread over all shards.
 //!
-//! A page queries each shard for its next members after the same name, and ends where the first of these shares ends.
-//! So only one page is in memory, not the collection, and leaders may change between two pages.
+//! For each page, every shard is queried for its next members after the same name, and the page ends where the first of
+//! these batches ends. Only one page is in memory at a time, and leaders may change between pages.
 
 use super::{Desk, all_shards::unexpected_answer};
 use banyan_client::RequestError;
@@ -48,7 +48,7 @@ impl Desk {
             Listing::Whole => self.all_members(collection, members_max, deadline).await,
             Listing::First => self.page_of_members(collection, None, None, deadline).await,
             Listing::From(ListPlace { list, after }) => {
-                // The lists after the first are those of announcements, which are mostly empty here.
+                // The lists after the first contain announced resources and are usually empty here.
                 let later_list = lists.iter().find(|(name, _)| name == list && after.is_none());
                 let member_type = later_list.map(|(_, member_type)| *member_type);
                 self.page_of_members(collection, after.as_deref(), member_type, deadline).await
@@ -67,7 +67,7 @@ impl Desk {
         response
     }
 
-    /// Returns all members, or fails if there are more than `most`.
+    /// Returns all members, or stops with `more` set if there are more than `members_max`.
     async fn all_members(
         &self,
         collection: &str,

@@ -40,7 +40,7 @@ pub(super) fn is_for_edges(question: &v1::Internal) -> bool {
     }
 }
 
-/// True for the parts of a RETRIEVE that other shards answer.
+/// Returns true for the parts of a RETRIEVE that other shards serve.
 fn is_read(question: &v1::Internal) -> bool {
     matches!(question.kind, Some(internal::Kind::ListMembers(_) | internal::Kind::Discover(_)))
 }
@@ -141,11 +141,11 @@ impl Desk {
             }
             Some(internal::Kind::Keys(question)) => self.keys(question, deadline, answer),
             Some(internal::Kind::Explain(request)) => self.explain(request, claimed, deadline, answer),
-            None => answer(What::Refused("unknown question".to_owned())),
+            None => answer(What::Refused("unknown query type".to_owned())),
         }
     }
 
-    /// Queries this node's replica, or returns the responsible node.
+    /// Queries this node's replica, or redirects to the responsible node.
     fn ask_replica(
         &self,
         subtree: Option<&SubtreeRoot>,
@@ -235,7 +235,7 @@ impl Desk {
                 Ok(answer) => What::Keys(answer.into()),
                 Err(KeysError::NotLeader { leader }) => not_leader(leader),
                 Err(KeysError::Busy(why)) => busy(retry_after, why),
-                Err(KeysError::Unknown) => What::OutcomeUnknown("a change of keys".to_owned()),
+                Err(KeysError::Unknown) => What::OutcomeUnknown("the change to the keys may or may not have been applied".to_owned()),
                 Err(KeysError::Refused(why) | KeysError::Unable(why)) => refused_keys(why),
             });
         });
@@ -261,7 +261,7 @@ impl Desk {
                 let place = links::place(&link).subtree();
                 (place, RequestId::default(), Operation::EnterLink { link, scl })
             }
-            // What a managed device has said. As a request it would go to the device.
+            // Values that a managed device reported. An ordinary request would be sent back to the device.
             Some(Ok(Operation::Update { path, representation, conditions }))
                 if representation.resource_type == ResourceType::ExecInstance
                     || matches!(
@@ -271,9 +271,9 @@ impl Desk {
             {
                 (path.subtree(), id, Operation::Update { path, representation, conditions })
             }
-            Some(Ok(_)) => return answer(What::Refused("this operation is the leader's own".to_owned())),
+            Some(Ok(_)) => return answer(What::Refused("only the shard leader may issue this operation".to_owned())),
             Some(Err(error)) => return answer(What::Refused(error.to_string())),
-            None => return answer(What::Refused("no operation".to_owned())),
+            None => return answer(What::Refused("the command has no operation".to_owned())),
         };
         let (responsible, shard) = match self.replica_of(&subtree, ShardId(0)) {
             Ok(replica) => replica,
@@ -283,7 +283,7 @@ impl Desk {
             match shard.has_dependent(dependent) {
                 Ok(true) => return answer(response_of(&ResponsePrimitive::status(StatusCode::Ok))),
                 Ok(false) if shard.group().uses(Feature::Dependents) => {}
-                Ok(false) => return answer(What::Refused("not all members know dependents yet".to_owned())),
+                Ok(false) => return answer(What::Refused("the feature for dependent shards is not enabled yet".to_owned())),
                 Err(error) => return answer(responsible.encode(Err(error))),
             }
         }
@@ -293,7 +293,8 @@ impl Desk {
             Operation::ClaimName { .. } | Operation::ReleaseName { .. } | Operation::MembersChanged { .. }
         ) && !shard.group().uses(Feature::OneM2m)
         {
-            // A new shard learns a moment after its first election what the cluster uses. The client waits, as for a leader.
+            // A new shard records the cluster's features shortly after its first election. The client waits, as it does
+            // during an election.
             return answer(responsible.not_leader(leader));
         }
         if let Operation::EnterLink { .. } = operation
@@ -304,7 +305,7 @@ impl Desk {
             return answer(if is_in_use {
                 responsible.not_leader(leader)
             } else {
-                What::Refused("there is no index of links yet".to_owned())
+                What::Refused("the link index is not enabled yet".to_owned())
             });
         }
         let Some(ticket) = self.register(subtree.slot(), deadline, Kind::Write, answer) else { return };

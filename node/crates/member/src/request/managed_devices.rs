@@ -1,7 +1,7 @@
 //! Steps that precede certain writes to a managed device (decision 86).
 //!
-//! Each step runs after the issuer's rights are checked and before the write, and can be repeated. So a write that is
-//! acknowledged has had its step, whichever node fails in between.
+//! Each step is idempotent and runs after the issuer's permissions are checked and before the write. The step of an
+//! acknowledged write has therefore run, whichever node fails in between.
 
 use super::{Desk, OpenRequest, busy, response_of};
 use crate::subtree::{ShardError, ShardHandle};
@@ -27,9 +27,10 @@ const ATTEMPTS: usize = 3;
 enum Preparation {
     /// An scl is deleted: revoke its credentials, so that the device cannot register again.
     Revocation,
-    /// The device at this path may get another accessRight: make the resources that repeat the current one follow it.
+    /// The accessRight of the device at this path may change: make resources that duplicate the current accessRightID
+    /// inherit it instead.
     Reassignment(Path),
-    /// A management object is created with values: reject it if the device would not get them.
+    /// A management object is created with values: reject the request if the device would not receive them.
     ValueCheck,
 }
 
@@ -54,7 +55,7 @@ fn preparation(request: &RequestPrimitive) -> Option<Preparation> {
 }
 
 impl Desk {
-    /// Carries out a write, after the step that it needs, if any.
+    /// Executes a write after its preparation step, if any.
     pub(super) fn prepare_and_write(&self, open: OpenRequest) {
         let Some(preparation) = preparation(&open.request) else { return open.write(None) };
         let desk = self.clone();
@@ -67,7 +68,7 @@ impl Desk {
         });
     }
 
-    /// Returns the response if the write must not be carried out.
+    /// Runs the step. Returns a response if the write must not be executed.
     async fn prepare(
         &self,
         open: &OpenRequest,
@@ -100,18 +101,19 @@ impl Desk {
             Preparation::Revocation => self.revoke_credentials(open, &admission).await,
             Preparation::Reassignment(device) => {
                 let is_done = remove_copied_rights(shard, &device).await?;
-                let why = "the resources of the device keep changing";
+                let why = "the device's resources are being modified concurrently";
                 Ok((!is_done).then(|| busy(self.inner.config.retry_after, why)))
             }
             Preparation::ValueCheck => {
-                let why = "the device would not get the values of a new management object: create it without values, then \
+                let why = "the device would not receive the values of a new management object: create it without values, then \
                            set them with an update";
                 Ok(Some(response_of(&Refusal::new(StatusCode::BadRequest, why).into())))
             }
         }
     }
 
-    /// Revokes the credentials of a device that `banyan ctl device add` has created. Returns the response if its scl must stay.
+    /// Revokes the credentials of a device that `banyan ctl device add` created. Returns a response if the scl must not
+    /// be deleted.
     async fn revoke_credentials(
         &self,
         open: &OpenRequest,
@@ -129,15 +131,16 @@ impl Desk {
         });
         match self.inner.client.operate_keys(remove, open.deadline.into()).await {
             Ok(_) => Ok(None),
-            // During a rolling upgrade, release 0.3.0 may lead the keys' group. It deletes without revoking, too.
+            // During a rolling upgrade, release 0.3.0 may lead the key group. That release also deletes without
+            // revoking.
             Err(RequestError::Refused(why)) if why == ConversionError::Missing("question").to_string() => {
                 Ok(None)
             }
             Err(error) => {
-                warn!(scl = %request.target, %error, "an scl is not deleted: its credentials could not be revoked");
+                warn!(scl = %request.target, %error, "failed to revoke credentials; the scl was not deleted");
                 Ok(Some(busy(
                     self.inner.config.retry_after,
-                    "the credentials of the scl could not be revoked",
+                    "failed to revoke the scl's credentials",
                 )))
             }
         }
@@ -153,7 +156,7 @@ fn right_in(body: &Body) -> Option<&Value> {
     }
 }
 
-/// Removes the accessRightID from the resources of a device that repeat the device's. Returns false if some are left.
+/// Removes the accessRightID from a device's resources that duplicate the device's own. Returns false if some remain.
 async fn remove_copied_rights(shard: &ShardHandle, device: &Path) -> Result<bool, ShardError> {
     let removal = |copy: Resource| Operation::EditAttribute {
         conditions: Conditions { if_match: vec![represent::etag(&copy)], ..Conditions::default() },

@@ -1,9 +1,9 @@
 //! Checks the members of a group before the group is written (docs/standard/procedures.md 9.1).
 //!
-//! Only the shard of a member, or another SCL, knows whether the member exists and its type. They are queried here,
-//! after the issuer was authorised, so that strangers learn nothing and the subtree's actor does not wait. The results
-//! go into the log together with the write. A member may disappear at any time afterwards: a group guarantees only the
-//! state at the time of writing.
+//! Only a member's shard, or another SCL, knows whether the member exists and what its type is. The queries run here,
+//! so that the subtree's actor does not wait, and after the issuer is authorized, so that unauthorized clients learn
+//! nothing. The results go into the log together with the write. A member may disappear at any time afterward: a group
+//! guarantees only the state at the time of writing.
 
 use super::{Desk, OpenRequest, call::Location, response_of};
 use crate::subtree::Write;
@@ -19,7 +19,7 @@ use banyan_proto::convert;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use std::time::{Duration, Instant};
 
-/// Time reserved for writing the group: a quarter of the remaining time, at most this.
+/// Maximum time reserved for writing the group; the margin is otherwise a quarter of the remaining time.
 const MARGIN_MAX: Duration = Duration::from_secs(1);
 
 /// Returns true if a write sets the members of a group.
@@ -39,11 +39,11 @@ pub(super) fn names_members(request: &RequestPrimitive) -> bool {
     }
 }
 
-/// The group as the request wants it.
+/// The group as the request specifies it.
 struct RequestedGroup<'a> {
     /// Number of existing members in addition to `members`.
     besides: usize,
-    /// Path of the group; `None` if it gets its name when it is written.
+    /// Path of the group; `None` if its name is generated when it is written.
     path: Option<Path>,
     members: &'a [String],
     member_type: &'a str,
@@ -80,12 +80,12 @@ impl Desk {
     /// reason.
     fn abandon(&self, open: OpenRequest, member: String) {
         let OpenRequest { subtree, request, id, shard, responsible, deadline, ticket } = open;
-        let why = format_args!("{member} does not exist or is of another type: the group is abandoned");
+        let why = format_args!("{member} does not exist or has the wrong type; the group is abandoned");
         let refusal = Refusal::attribute("members", why);
         let Some(scl) = self.scl().filter(|_| exists(&request)) else {
             return ticket.answer(response_of(&refusal.into()));
         };
-        // The deletion needs no further right: the issuer accepted it by choosing this strategy.
+        // The deletion needs no further permission: the issuer accepted it by choosing this strategy.
         let group = match request.body {
             Body::Attribute { .. } => request.target.parent().unwrap_or_default(),
             _ => request.target,
@@ -105,7 +105,7 @@ impl Desk {
         shard.write(Write { subtree, request, id, verified: None, deadline, answer });
     }
 
-    /// Checks the members in a request. `None` if there is nothing to check; the validation reports invalid values.
+    /// Checks the members in a request. Returns `None` if there is nothing to check; validation reports invalid values.
     async fn verify(
         &self,
         request: &RequestPrimitive,
@@ -120,7 +120,7 @@ impl Desk {
         group::check_count(count, membership.max)?;
         let members_max = self.inner.config.group_members_max;
         if count > members_max {
-            let info = format!("members: {count}, this SCL allows {members_max}");
+            let info = format!("members: has {count} entries, but this SCL allows at most {members_max}");
             return Err(Refusal::new(StatusCode::Forbidden, info).into());
         }
         let time_left = deadline.saturating_duration_since(Instant::now());
@@ -141,8 +141,8 @@ impl Desk {
         Ok(Some(group::consistency(membership.member_type, membership.strategy, members, &facts)))
     }
 
-    /// Returns what is known about a member's address. The outer error means that a shard of this SCL cannot answer
-    /// now, so the request fails.
+    /// Looks up a member's address. An error means that a shard of this SCL is unavailable or that the member contains
+    /// this group, so the request fails.
     async fn fact(
         &self,
         member: &str,
@@ -160,13 +160,13 @@ impl Desk {
             return Ok(MemberCheck::Unknown);
         }
         let Some(resource) = resource else { return Ok(MemberCheck::Missing) };
-        // Two groups that contain each other would be expanded forever, if it were not for the identifier.
+        // Without the groupRequestIdentifier, two groups that contain each other would be expanded forever.
         let scl = self.scl().ok_or_else(starting)?;
         let is_group = |member: &String| {
             group.is_some_and(|group| scl.local_path(member).is_some_and(|path| path.is_below_or_at(group)))
         };
         if resource.resource_type == ResourceType::Group && group::members(&resource).iter().any(is_group) {
-            let why = format_args!("{member} has this group as its member");
+            let why = format_args!("{member} contains this group, which would create a cycle");
             return Err(Refusal::attribute("members", why).into());
         }
         Ok(match of {
@@ -176,8 +176,8 @@ impl Desk {
         })
     }
 
-    /// Returns true if an entity may see the resource at a path, or the collection that it would be in. For any other
-    /// path the entity receives the same answer whether or not a resource exists.
+    /// Returns true if an entity may see the resource at a path, or its parent collection. For any other path, the
+    /// entity receives the same response whether or not a resource exists.
     async fn may_know(
         &self,
         entity: &Entity,
@@ -218,9 +218,8 @@ impl Desk {
         answer.map_err(|error| error.response())
     }
 
-    /// Queries another SCL in the name of the group's issuer, which has rights there that this SCL may not have. The
-    /// other SCL also answers NOT_FOUND to entities without rights, so that does not prove that the resource is
-    /// missing.
+    /// Queries another SCL on behalf of the issuer, which may have permissions there that this SCL lacks. The other SCL
+    /// also returns NOT_FOUND to unauthorized entities, so that status does not show that the resource is missing.
     async fn fact_elsewhere(&self, member: &str, entity: &Entity, until: Instant) -> MemberCheck {
         let request = RequestPrimitive::new(Method::Retrieve, Path::scl_base(), entity.clone());
         let answered = tokio::time::timeout_at(until.into(), self.call(member, request, until)).await;

@@ -1,7 +1,9 @@
-//! Names of oneM2M below CSEBase: which resource has one, and the claim that comes before a create (docs/decisions/0080).
+//! oneM2M names below CSEBase: name lookup, and the name reservation (claim) that precedes a create
+//! (docs/decisions/0080).
 //!
-//! Invariant: no name is claimed for ever. The deletion of its holder frees it through the outbox, a refused create frees it at
-//! once, and if a leader dies in between, the next create of that name frees it after `claim::LAPSE_MS`.
+//! Invariant: no name stays reserved forever. Deleting its resource releases the name through the outbox, and a
+//! rejected create releases it immediately. If a leader fails in between, the next create of that name releases it
+//! after `claim::LAPSE_MS`.
 
 use super::{Desk, Kind, OpenRequest, RoutedRequest, response_of};
 use crate::{clock, subtree::Write};
@@ -16,25 +18,25 @@ use banyan_proto::convert;
 use futures_util::future::join_all;
 use std::time::{Duration, Instant};
 
-/// Collections of CSEBase, in the order in which a name without a claim is looked for. Clients rely on it.
+/// Collections of CSEBase, in the order in which they are searched for an unreserved name. Clients rely on this order.
 const COLLECTIONS: [&str; 6] =
     ["applications", "containers", "groups", "accessRights", "scls", "subscriptions"];
-/// Pause before a name is asked for again that is about to be used or freed.
+/// Delay before rechecking a name that is about to be used or released.
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// The state of a name.
 enum Holder {
-    /// No resource has it.
+    /// No resource has the name.
     None,
-    /// A resource has it.
+    /// A resource has the name.
     Resource,
-    /// It is claimed for a resource that does not exist yet, or not any more.
+    /// The name is reserved for a resource that does not exist yet, or no longer exists.
     Absent { token: u64 },
 }
 
 impl Desk {
-    /// Answers which resource has a name; the leader of the name's place does. If none has it but it is claimed, the eTag of the
-    /// refusal is the claim's token.
+    /// Looks up the resource that has a name; runs on the leader of the shard that stores the name's reservation. If
+    /// the name is reserved but no resource has it, the eTag of the error response is the reservation's token.
     pub(super) fn answer_name(&self, routed: RoutedRequest) {
         let Some(open) = self.open(routed, Kind::Read) else { return };
         let desk = self.clone();
@@ -89,7 +91,7 @@ impl Desk {
         Ok(None)
     }
 
-    /// Creates a child of CSEBase, after its issuer was authorised and its name was claimed.
+    /// Creates a child of CSEBase after authorizing the issuer and reserving the name.
     pub(super) fn create_named(&self, routed: RoutedRequest) {
         let Some(mut open) = self.open(routed, Kind::Write) else { return };
         let desk = self.clone();
@@ -133,12 +135,13 @@ impl Desk {
     ) -> Result<(), ResponsePrimitive> {
         if child.resource_type == ResourceType::Application && self.stored(holder, deadline).await?.is_some()
         {
-            return Err(Refusal::new(StatusCode::Conflict, "aei: this AE-ID is registered already").into());
+            return Err(Refusal::new(StatusCode::Conflict, "aei: this AE-ID is already registered").into());
         }
         Ok(())
     }
 
-    /// Claims a name. While another claim has no holder, it waits for half of the time that is left.
+    /// Reserves a name. If the name is reserved for a resource that does not exist, waits for up to half of the
+    /// remaining time.
     async fn claim(
         &self,
         name: &str,
@@ -150,7 +153,7 @@ impl Desk {
         let patience = deadline - deadline.saturating_duration_since(Instant::now()) / 2;
         loop {
             match self.holder(name, deadline).await? {
-                Holder::Resource => return Err(taken("is taken").into()),
+                Holder::Resource => return Err(taken("is already in use").into()),
                 Holder::Absent { token: other } if other != token => {}
                 Holder::None | Holder::Absent { .. } => {
                     let claim = Operation::ClaimName { name: name.to_owned(), holder: holder.clone(), token };
@@ -161,7 +164,7 @@ impl Desk {
             }
             if Instant::now() >= patience {
                 return Err(taken(
-                    "is held for another create; if that has failed, the name is free within 30 s",
+                    "is reserved by another create; if that create failed, the name is released within 30 s",
                 )
                 .into());
             }
@@ -182,7 +185,7 @@ impl Desk {
         }
     }
 
-    /// Writes the resource, and frees its name if it is refused.
+    /// Writes the resource, and releases its name if the write is rejected.
     fn write_claimed(&self, open: OpenRequest, name: String, token: u64) {
         let OpenRequest { subtree, request, id, shard, responsible, deadline, ticket } = open;
         let desk = self.clone();
@@ -196,7 +199,7 @@ impl Desk {
             runtime.spawn(async move {
                 let release = Operation::ReleaseName { name: name.clone(), token };
                 if let Err(failure) = desk.operate_on_name(&name, &release, deadline).await {
-                    tracing::debug!(name, why = failure.info, "a name stays claimed until its claim lapses");
+                    tracing::debug!(name, why = failure.info, "failed to release a name; it stays reserved until the reservation expires");
                 }
                 ticket.answer(responsible.encode(outcome));
             });
@@ -215,7 +218,7 @@ impl Desk {
     }
 }
 
-/// Returns the token of a request's claim: the same for each of its attempts.
+/// Returns the token of a request's name reservation, which is the same for every retry.
 fn token(id: RequestId, holder: &Path) -> u64 {
     if id.session == 0 { rand::random() } else { group::part_id(id, holder, "its name").session }
 }

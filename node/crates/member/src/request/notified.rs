@@ -1,15 +1,15 @@
-//! Decodes notifies to a container before they are stored (docs/standard/procedures.md 8.6).
+//! Decodes notifications to a container before they are stored (docs/standard/procedures.md 8.6).
 //!
-//! A notify carries its representation as a document. If the document contains instances, they are stored as instances,
-//! so the writing node replaces the document by its content. An unreadable document is not an error: it is stored as
-//! received.
+//! A notification carries its representation as an encoded document. If the document contains instances, they are
+//! stored as instances, so the writing node replaces the document with its decoded content. An unreadable document is
+//! not an error: it is stored as received.
 
 use banyan_codec::{Expect, Format, Limits, decode};
 use banyan_model::{
     Body, Method, RequestPrimitive, ResourceType, Value, validate::carries_instances, value::Struct,
 };
 
-/// Replaces documents by the instances in them, if this is a notify to contentInstances.
+/// Replaces documents with the instances in them if the request is a notification to contentInstances.
 pub(super) fn open(request: &mut RequestPrimitive) {
     let notifies = matches!(request.method, Method::Notify | Method::Create)
         && request.target.name() == Some(ResourceType::ContentInstances.name());
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn a_document_of_instances_is_read_and_any_other_stays() {
+    fn only_a_document_with_instances_is_decoded() {
         let to = "/containers/c/contentInstances";
         let elsewhere = "/applications/a/notificationChannels/n/contact";
         for format in [Format::Xml, Format::Json] {

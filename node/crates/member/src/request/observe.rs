@@ -1,4 +1,4 @@
-//! Observers: an edge gets the new instances of containers from the leader of their shard (docs/decisions/0071).
+//! Watches: the shard leader streams the new instances of containers to an edge (docs/decisions/0071).
 
 use super::{Desk, ResponsibleShard};
 use crate::subtree::{Arrived, FirstInstance, Observer, ShardError, ShardHandle};
@@ -11,14 +11,14 @@ use banyan_net::{FairPermit, FairPool, tenant};
 use banyan_proto::v1;
 use futures_util::{Stream, future::Either, stream};
 
-/// This node has as many observers as it may have, in total or for this tenant.
+/// This node has reached its limit of watches, in total or for this tenant.
 #[derive(Debug, thiserror::Error)]
-#[error("too many observers at this node")]
+#[error("too many watches at this node (request.observers_max)")]
 pub struct TooManyObservers;
 
 impl Desk {
-    /// Returns the new instances that an edge asks for, as it takes them. The last message says that this node does not lead
-    /// the shard.
+    /// Returns a stream of the new instances that an edge watches, produced as the edge consumes them. The last message
+    /// reports that this node does not lead the shard.
     ///
     /// # Errors
     /// [`TooManyObservers`].
@@ -59,9 +59,9 @@ impl Desk {
                 if let Some(watched) = watched {
                     let desk = self.clone();
                     crate::task::spawn(async move {
-                        // If this fails, a lost right ends the observer with the next instance.
+                        // If this fails, a revoked permission still closes the watch at the next instance.
                         if desk.depend_on_rights_over(&shard, [watched.clone()].into()).await.is_ok() {
-                            // The right may have been lost before that, and is remembered until its lease ends.
+                            // The permission may have been revoked earlier and still be cached until its lease expires.
                             tokio::time::sleep(desk.inner.config.rights_lease).await;
                             shard.check_observer(&watched);
                         }
@@ -74,7 +74,8 @@ impl Desk {
         }
     }
 
-    /// Takes one unit of a pool for the tenant of an entity. The edges limit each tenant too, but a tenant can use many edges.
+    /// Acquires one unit of a pool for an entity's tenant. The edges also limit each tenant, but a tenant can use many
+    /// edges.
     pub(super) fn take_share(&self, pool: &FairPool, entity: &Entity) -> Option<FairPermit> {
         let owner = self
             .inner
@@ -85,7 +86,7 @@ impl Desk {
         pool.take(owner, 1)
     }
 
-    /// Returns this node's replica of the shard with the observed containers.
+    /// Returns this node's replica of the shard with the watched containers.
     fn observed(
         &self,
         scope: &Path,
@@ -108,7 +109,7 @@ impl Desk {
 
 type OpenObserver = (Observer, FairPermit, ResponsibleShard);
 
-/// Waits for the next message. Without an observer the last one was sent.
+/// Waits for the next message. `open` is `None` after the last message.
 async fn next(open: Option<OpenObserver>) -> Option<(v1::Arrivals, Option<OpenObserver>)> {
     let (mut observer, permit, responsible) = open?;
     Some(match observer.next().await {
@@ -132,7 +133,8 @@ async fn next(open: Option<OpenObserver>) -> Option<(v1::Arrivals, Option<OpenOb
 }
 
 impl ResponsibleShard {
-    /// Returns what an edge is told when its observer has ended: it asks again, here or elsewhere.
+    /// Returns the redirect that an edge receives when its watch closes. The edge then reopens the watch, here or
+    /// elsewhere.
     fn not_leading(&self, error: &ShardError) -> v1::NotLeader {
         let leader: Option<NodeId> = match error {
             ShardError::NotLeader { leader } => *leader,

@@ -1,4 +1,4 @@
-//! Requests of oneM2M: their names become a path, and from then on most go the way of any other request
+//! oneM2M requests: their names are resolved to a path, after which most are handled like any other request
 //! (docs/decisions/0080).
 
 use super::{Desk, Kind, RoutedRequest, response_of};
@@ -12,7 +12,7 @@ use banyan_model::{
 use std::time::Instant;
 
 impl Desk {
-    /// Takes a request of oneM2M that is not deferred.
+    /// Handles a oneM2M request that is not asynchronous.
     pub(super) fn enter_onem2m(&self, routed: RoutedRequest) {
         if !self.inner.config.majority_reads {
             return self.resolve(routed);
@@ -38,9 +38,9 @@ impl Desk {
             return self.create_named(routed);
         }
         let outcome = routed.shard.resolve(&mut routed.request).and_then(|resolution| match resolution {
-            // The first attempt of a DELETE has removed what the names led to; its answer is recorded.
+            // The first attempt of a DELETE removed the named resource; its response is in the reply table.
             Err(_) if routed.request.method != Method::Retrieve && routed.shard.knows(routed.id)? => {
-                // No resource has such a name, so nothing else can come of it.
+                // No resource can have this name, so the retry cannot affect another resource.
                 routed.request.target = routed.request.target.child("/");
                 Ok(Ok(()))
             }
@@ -59,7 +59,7 @@ impl Desk {
         }
     }
 
-    /// Returns the place of the target, if the originator is permitted as [`Purpose::Location`] describes.
+    /// Returns the target's location if the originator is permitted, as [`Purpose::Location`] describes.
     fn locate(&self, routed: RoutedRequest) {
         let Some(open) = self.open(routed, Kind::Read) else { return };
         crate::task::spawn(async move {
@@ -81,8 +81,9 @@ impl Desk {
         });
     }
 
-    /// Returns the result of a search. An originator may search below a target that is hidden from it, for what was shared with
-    /// it. If it finds nothing there, the response is marked, so that the edge can conceal the target.
+    /// Returns the result of a search. An originator may search below a target that is hidden from it, to find
+    /// resources that were shared with it. If there are no matches, the response is marked so that the edge can conceal
+    /// the target.
     async fn matches(
         &self,
         shard: &ShardHandle,
@@ -129,7 +130,7 @@ async fn location(
     })
 }
 
-/// Returns the resource that a question for a location is about: for a group's fan-out point, the group.
+/// Returns the resource that a location query refers to; for a group's fan-out point, that is the group.
 fn located(request: &RequestPrimitive) -> Path {
     match request.target.parent() {
         Some(group) if address::is_fan_out_point(&request.target) => group,

@@ -1,11 +1,11 @@
-//! Changes of management objects that a managed device has to make first (docs/device-management.md).
+//! Changes to management objects that a managed device must apply first (docs/device-management.md).
 //!
-//! The request waits in the leader's memory until the device has changed its parameters in a session; only then is the tree
-//! changed. If the leadership ends, the client repeats the request at the next leader, and the device may get the same values
-//! twice, which does no harm.
+//! The request waits in the leader's memory until the device has changed its parameters in a session; only then is the
+//! tree changed. If the leader changes, the client retries at the new leader, and the device may receive the same
+//! values twice, which is harmless.
 //!
-//! Invariants: the issuer's rights are checked before the device hears of a change; every waiting update has a place among the
-//! requests of this node, so their number is limited.
+//! Invariants: the issuer's permissions are checked before a change is sent to the device; every waiting update counts
+//! as a pending request of this node, so their number is limited.
 
 use super::{
     Desk, OpenRequest,
@@ -22,7 +22,7 @@ use banyan_model::{
 use banyan_proto::v1;
 use std::time::{Duration, Instant};
 
-/// Time reserved for writing into the tree after the device's answer.
+/// Time reserved for writing to the tree after the device responds.
 const MARGIN: Duration = Duration::from_millis(300);
 
 /// Returns true for requests that may have to wait for a device.
@@ -39,7 +39,7 @@ pub(super) fn may_change_device(request: &RequestPrimitive) -> bool {
 }
 
 impl Desk {
-    /// Has a device change its parameters, if the request changes any, and then writes into the tree.
+    /// Sends the request's parameter changes, if any, to the device, and then writes to the tree.
     pub(super) fn write_after_device(&self, open: OpenRequest) {
         let desk = self.clone();
         crate::task::spawn(async move {
@@ -52,7 +52,7 @@ impl Desk {
                 Ok(Err(refusal)) => return open.ticket.answer(response_of(&refusal.into())),
                 Err(error) => return open.ticket.answer(open.responsible.encode(Err(error))),
             };
-            // A request that tolerates a delay is tried until it is over.
+            // A request with a tolerated delay is retried until the delay expires.
             let stored_id = open.request.trpdt.map(|_| open.id).filter(|id| id.session != 0);
             let changed = match open.shard.parameter_changes(&open.request, &admission, &stored) {
                 Ok(Ok(None)) => Ok(()),
@@ -72,7 +72,7 @@ impl Desk {
         });
     }
 
-    /// Asks a device to open a session, and answers when it has.
+    /// Requests a session from a device, and responds once the device has opened it.
     pub(super) fn open_session(
         &self,
         question: v1::OpenSession,
@@ -105,7 +105,8 @@ impl Desk {
         });
     }
 
-    /// Has a device make a change in its next session. `kept`: the request, if the change waits between its tries. Returns the messages of the session, if they were wanted.
+    /// Queues a change for the device's next session and waits for the outcome. `stored_id` identifies the request if
+    /// the change stays queued between retries. Returns the session's messages if tracing was requested.
     pub(super) async fn changed_by_device(
         &self,
         shard: &ShardHandle,
@@ -126,22 +127,22 @@ impl Desk {
             }
             Ok(Err(_)) | Err(_) => Err(match self.inner.parameter_changes.gave_up(&mgmt_objs, number) {
                 None => {
-                    let info = "the device gets the new values when it opens a session";
+                    let info = "the change is queued until the device opens a session";
                     Refusal::new(StatusCode::RequestTimeout, info)
                 }
                 Some(true) => {
-                    let info = "the device got the new values and has not answered: they may take effect";
+                    let info = "the device received the new values but has not responded; they may still take effect";
                     Refusal::new(StatusCode::RequestTimeout, info)
                 }
                 Some(false) => {
-                    let info = "the device did not open a session in time: nothing was changed";
+                    let info = "the device did not open a session in time; nothing was changed";
                     Refusal::new(StatusCode::GatewayTimeout, info)
                 }
             }),
         }
     }
 
-    /// Takes the outcome of a change from an edge.
+    /// Records the outcome of a change, as reported by an edge.
     pub(super) fn parameters_changed(
         &self,
         mgmt_objs: &Path,
@@ -154,7 +155,7 @@ impl Desk {
         ResponsePrimitive::status(if is_wanted { StatusCode::Ok } else { StatusCode::NotFound })
     }
 
-    /// Returns true if changes wait for the device with this collection of management objects.
+    /// Returns true if changes are queued for the device with this collection of management objects.
     pub fn has_parameter_changes(&self, mgmt_objs: &Path) -> bool {
         self.inner.parameter_changes.has(mgmt_objs)
     }

@@ -1,4 +1,5 @@
-//! Requests that wait for an answer, by deadline. The task that removes an entry answers it, so each is answered once.
+//! Pending requests, ordered by deadline. The task that removes an entry sends its response, so each request gets
+//! exactly one.
 
 use banyan_client::{AdmissionLimiter, Capacity, Permit};
 use banyan_model::path::Slot;
@@ -11,7 +12,7 @@ use std::{
 };
 use tokio::sync::Notify;
 
-/// Sends an answer.
+/// Callback that sends a response.
 pub(super) type Answer = Box<dyn FnOnce(What) + Send>;
 
 /// Precision of the deadlines.
@@ -46,7 +47,7 @@ struct Waiter {
     _permit: Permit<Slot>,
 }
 
-/// A waiting request. If it is dropped without an answer, the request is answered with a failure.
+/// A pending request. Dropping the ticket without a response makes the request fail.
 pub(super) struct Ticket {
     pending: Arc<PendingRequests>,
     key: (Instant, u64),
@@ -62,7 +63,7 @@ impl PendingRequests {
         pending
     }
 
-    /// Registers a request. Returns `answer` if there is no capacity, or none for this subtree.
+    /// Registers a request. Gives `answer` back if the node or this subtree has no capacity.
     pub(super) fn register(
         self: &Arc<Self>,
         slot: Slot,
@@ -81,7 +82,7 @@ impl PendingRequests {
         Ok(Ticket { pending: self.clone(), key })
     }
 
-    /// Returns the number of waiting requests.
+    /// Returns the number of pending requests.
     pub(super) fn len(&self) -> usize {
         self.waiting.lock().by_deadline.len()
     }
@@ -90,7 +91,7 @@ impl PendingRequests {
         self.waiting.lock().by_deadline.remove(&key)
     }
 
-    /// Answers the requests whose deadline has passed. Returns true if others remain.
+    /// Fails the requests whose deadline has passed. Returns true if others remain.
     fn expire(&self, now: Instant) -> bool {
         loop {
             let late = {
@@ -101,13 +102,13 @@ impl PendingRequests {
                     Some(first) => first.remove(),
                 }
             };
-            (late.answer)(no_answer(late.kind, "no outcome before the deadline"));
+            (late.answer)(no_answer(late.kind, "the request did not complete before the deadline"));
         }
     }
 }
 
 impl Ticket {
-    /// Answers the request; has no effect after the deadline.
+    /// Responds to the request; has no effect after the deadline.
     pub(super) fn answer(self, what: What) {
         if let Some(waiter) = self.pending.take(self.key) {
             (waiter.answer)(what);
@@ -118,7 +119,7 @@ impl Ticket {
 impl Drop for Ticket {
     fn drop(&mut self) {
         if let Some(waiter) = self.pending.take(self.key) {
-            (waiter.answer)(no_answer(waiter.kind, "dropped without an answer"));
+            (waiter.answer)(no_answer(waiter.kind, "the request was dropped without a response"));
         }
     }
 }
@@ -137,7 +138,7 @@ async fn keep_deadlines(pending: Weak<PendingRequests>) {
             drop(this);
             tokio::time::sleep(TICK).await;
         } else {
-            // No request waits. Check at intervals whether the desk still exists.
+            // No request is pending. Wake periodically to check whether the router still exists.
             let idle_pending = this.clone();
             drop(this);
             let idle = tokio::time::timeout(Duration::from_secs(1), idle_pending.arrival.notified()).await;

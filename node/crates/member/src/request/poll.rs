@@ -1,8 +1,8 @@
 //! Long polls: the leader of the channel's subtree holds them until the channel has a message
 //! (docs/decisions/0015-a-poll-is-held-by-the-leader-and-confirmed-by-the-edge.md).
 //!
-//! Polls do not count as requests: they have their own limit, wait as long as their edge says, and are repeated if no
-//! message came. A delivered message stays in the channel until the edge confirms that the poller has it
+//! Polls do not count as requests: they have their own limit, wait as long as their edge specifies, and are repeated if
+//! no message arrives. A delivered message stays in the channel until the edge confirms that the poller has received it
 //! ([`Desk::confirm_message`]).
 
 use super::{Desk, Kind, pending, response_of};
@@ -31,7 +31,7 @@ impl Desk {
             Err(error) => return answer(What::Refused(error.to_string())),
         };
         let Some(channel) = channel::polled_at(&request.target) else {
-            return answer(What::Refused("not where a channel is polled".to_owned()));
+            return answer(What::Refused("the target is not a channel's long polling URI".to_owned()));
         };
         let (responsible, shard) = match self.replica_of(&channel.subtree(), claimed) {
             Ok(replica) => replica,
@@ -50,8 +50,8 @@ impl Desk {
         });
     }
 
-    /// Waits for a message until `until`. Each round authorises again, so that the poll ends if the channel is deleted,
-    /// the right is revoked or the leadership changes.
+    /// Waits for a message until `until`. Each iteration authorizes again, so that the poll returns if the channel is
+    /// deleted, the permission is revoked or the leader changes.
     async fn hold(
         &self,
         shard: &ShardHandle,
@@ -100,7 +100,7 @@ impl Desk {
         answer: pending::Answer,
     ) {
         let Some(channel) = taken.channel.map(Path::from) else {
-            return answer(What::Refused("no channel".to_owned()));
+            return answer(What::Refused("the request has no channel".to_owned()));
         };
         let (responsible, shard) = match self.replica_of(&channel.subtree(), claimed) {
             Ok(replica) => replica,
@@ -118,7 +118,8 @@ impl Desk {
     }
 }
 
-/// Answers the poller itself. `Busy` would make the client retry at once, but the poller should wait.
+/// Returns a response for the poller itself. `Busy` would make the edge's client retry immediately, but the poller
+/// should back off.
 fn no_room(why: &str) -> What {
     response_of(&ResponsePrimitive {
         info: why.to_owned(),

@@ -8,7 +8,7 @@ use banyan_model::{Body, Entity, Method, RequestPrimitive, ResponsePrimitive, St
 use banyan_proto::{convert, v1::answer::What};
 
 impl Desk {
-    /// Wraps the answer callback of a write so that the response has its mandatory lists.
+    /// Wraps the response callback of a write so that the response includes its mandatory lists.
     pub(super) fn with_mandatory_lists(&self, routed: RoutedRequest) -> RoutedRequest {
         let (Method::Update, Body::Representation(sent)) = (routed.request.method, &routed.request.body)
         else {
@@ -32,7 +32,7 @@ impl Desk {
                 what => return answer(what),
             };
             crate::task::spawn(async move {
-                // Read in the name of the SCL: an issuer that may write the resource was already shown the rest of it.
+                // Read as the SCL: an issuer that may write the resource has already seen the rest of it.
                 let issuer = Entity(shard.scl().base.clone());
                 let retrieve = RequestPrimitive::new(Method::Retrieve, path, issuer);
                 shard.group().wake().await;
@@ -44,7 +44,7 @@ impl Desk {
     }
 }
 
-/// Adds the lists. If they could not be read, the response has no document, because the write itself has succeeded.
+/// Adds the lists. If they could not be read, omits the body instead of failing, because the write itself succeeded.
 fn with_lists(mut updated: ResponsePrimitive, read: Option<ResponsePrimitive>) -> ResponsePrimitive {
     let read = read.and_then(|read| match read.body {
         Body::Representation(read) => Some(read),

@@ -1,8 +1,8 @@
-//! Ends subscriptions whose subscriber may no longer read the resource (docs/standard/procedures.md 8.5).
+//! Deletes subscriptions whose subscriber may no longer read the resource (docs/standard/procedures.md 8.5).
 //!
-//! Before a shard checks its subscriptions it becomes a dependent of the accessRights that govern what they watch, and of the
-//! groups and SCLs that these name as holders. From then on their shards tell it of each change (docs/decisions/0073), and no
-//! change falls between the check and the next one.
+//! Before a shard checks its subscriptions, it registers as a dependent of the accessRights that govern the watched
+//! resources, and of the groups and SCLs that those accessRights list as holders. From then on, their shards notify it
+//! of every change (docs/decisions/0073), so no change is missed between two checks.
 
 use super::{ClaimedShard, Desk, Kind, busy, pending};
 use crate::subtree::{ShardError, ShardHandle};
@@ -16,14 +16,14 @@ use lru::LruCache;
 use parking_lot::Mutex;
 use std::{collections::BTreeSet, error::Error, num::NonZeroUsize, time::Instant};
 
-/// Number of subscriptions read at once.
+/// Number of subscriptions read per page.
 const PAGE: usize = 64;
-/// Number of subscriptions checked at once.
+/// Number of subscriptions checked concurrently.
 const AT_ONCE: usize = 16;
-/// Maximum number of remembered rights. A further one evicts the least recently used, whose shard is then asked again.
-const KNOWN_MAX: NonZeroUsize = NonZeroUsize::new(16_384).expect("more than 0");
+/// Capacity of the LRU cache of dependencies. After an eviction, the dependency is registered again when needed.
+const KNOWN_MAX: NonZeroUsize = NonZeroUsize::new(16_384).expect("the capacity is not zero");
 
-/// AccessRights whose changes the shards of this node are told of.
+/// AccessRights for which this node's shards are registered as dependents.
 pub(super) struct KnownRights {
     rights: Mutex<LruCache<(ShardId, Path), ()>>,
 }
@@ -34,12 +34,12 @@ impl Default for KnownRights {
     }
 }
 
-/// The outcome of checking some subscriptions.
+/// The outcome of checking one page of subscriptions.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub struct CheckedPage {
     /// Start of the next page; `None` after the last.
     pub next: Option<Vec<u8>>,
-    /// True if all were checked, and the shard will be told when one of their rights changes.
+    /// True if all subscriptions were checked and the shard will be notified when one of their accessRights changes.
     pub is_complete: bool,
 }
 
@@ -48,7 +48,7 @@ impl Desk {
     /// any.
     ///
     /// # Errors
-    /// [`ShardError`]; only the leader can check them.
+    /// [`ShardError`], for example if this node is not the shard leader.
     pub async fn check_subscriptions(
         &self,
         shard: &ShardHandle,
@@ -64,17 +64,18 @@ impl Desk {
         Ok(CheckedPage { next, is_complete })
     }
 
-    /// Checks these subscriptions of a shard; returns false if that has to be repeated.
+    /// Checks the given subscriptions of a shard; returns false if the check must be retried.
     ///
     /// # Errors
-    /// [`ShardError`]; only the leader can check them.
+    /// [`ShardError`], for example if this node is not the shard leader.
     pub async fn check_each(&self, shard: &ShardHandle, subscriptions: &[Path]) -> Result<bool, ShardError> {
         let is_told = self.depend_on_rights_over(shard, watched(subscriptions)).await?;
         let checks = stream::iter(subscriptions.to_vec()).map(|subscription| async move {
             let Err(error) = self.check(shard, &subscription).await else { return true };
             let error = &error as &dyn Error;
-            tracing::debug!(shard = shard.id().0, %subscription, error, "the right is asked for again later");
-            // While another SCL does not tell its right, the shard may sleep: the next notify or regular round asks again.
+            tracing::debug!(shard = shard.id().0, %subscription, error, "failed to check the subscriber's permission; will retry");
+            // If another SCL's accessRight is unavailable, the shard may sleep: the next notification or periodic check
+            // retries.
             shard.rights_over(&watched(&[subscription])).is_ok_and(|rights| rights.is_empty())
         });
         let all = checks.buffer_unordered(AT_ONCE).fold(is_told, |all, one| async move { all && one });
@@ -88,14 +89,15 @@ impl Desk {
         let path = subscription.clone();
         let final_status = Some(StatusCode::PermissionDenied);
         shard.operate(Operation::EndSubscription { path, final_status }).await?;
-        tracing::info!(shard = shard.id().0, %subscription, "the right to read is gone: the subscription ends");
+        tracing::info!(shard = shard.id().0, %subscription, "deleted a subscription because the subscriber lost read permission");
         Ok(())
     }
 
-    /// Has a shard told of changes of the rights over these resources; returns false if that has to be repeated.
+    /// Registers a shard as a dependent of the accessRights that govern these resources; returns false if that must be
+    /// retried.
     ///
     /// # Errors
-    /// [`ShardError`]; only the leader knows the rights.
+    /// [`ShardError`], for example if this node is not the shard leader.
     pub(super) async fn depend_on_rights_over(
         &self,
         shard: &ShardHandle,
@@ -105,14 +107,14 @@ impl Desk {
         for right in shard.rights_over(&resources)? {
             if let Err(error) = self.depend_on(shard, &right).await {
                 let error = &error as &dyn Error;
-                tracing::debug!(shard = shard.id().0, %right, error, "changes of a right are not told yet");
+                tracing::debug!(shard = shard.id().0, %right, error, "failed to register for accessRight changes");
                 is_complete = false;
             }
         }
         Ok(is_complete)
     }
 
-    /// Has a shard told of changes that concern an accessRight.
+    /// Registers a shard as a dependent of an accessRight and of its holders.
     async fn depend_on(&self, shard: &ShardHandle, right: &Path) -> Result<(), RequestError> {
         let known = (shard.id(), right.clone());
         if self.inner.known_rights.rights.lock().promote(&known) {
@@ -126,7 +128,7 @@ impl Desk {
             client.operate(&at, &Operation::AddDependent(dependent), deadline).await
         };
         add(right.clone()).await?;
-        // Read after that: the shard is told of every later holder.
+        // Read after registering, so that the shard is notified of any holder that is added later.
         if let Some(access_right) = client.access_right(right, deadline).await? {
             for holder in access::holders_here(shard.scl(), &access_right) {
                 add(holder).await?;
@@ -136,7 +138,7 @@ impl Desk {
         Ok(())
     }
 
-    /// Answers another shard that tells of a change.
+    /// Handles another shard's notice that an accessRight changed.
     pub(super) fn answer_check(
         &self,
         question: v1::CheckSubscriptions,
@@ -157,7 +159,7 @@ impl Desk {
             return;
         };
         if after.is_none() {
-            // It may name other holders now.
+            // The accessRight may have different holders now.
             self.inner.known_rights.rights.lock().pop(&(shard.id(), right.clone()));
             shard.check_observers();
         }

@@ -1,14 +1,15 @@
-//! A node-wide cache of leases: access rights from other shards and SCLs, and the groups and SCLs that hold these
-//! rights.
+//! A node-wide cache of leases on accessRights from other shards and SCLs, and on the groups and SCLs that are their
+//! holders.
 //!
-//! A lease starts with the query to the owner, so a revocation by the owner takes effect here within the lease,
-//! whatever the network does. Simultaneous queries for the same path are combined. The absence of a resource is cached,
-//! too.
+//! A lease starts when the query to the owner is sent, so a revocation takes effect here within the lease duration,
+//! whatever the network does. Concurrent queries for the same path are coalesced. The absence of a resource is also
+//! cached.
 //!
-//! Leases on rights of other SCLs are longer, because each query leaves the cluster. If the SCL refuses or cannot be
-//! reached, the right is treated as missing (docs/standard/procedures.md 4.1) for the same time: the default right
-//! admits only the owner of the resource, so a timeout grants nothing. Only if no edge can send the query does the
-//! request fail. A subscription does not end because of a right that could not be had: its notifies wait.
+//! Leases on accessRights of other SCLs are longer, because each query leaves the cluster. If the SCL rejects the query
+//! or is unreachable, the accessRight is treated as missing (docs/standard/procedures.md 4.1) for the same duration.
+//! The default accessRight admits only the resource's owner, so a timeout grants nothing. The request fails only if no
+//! edge can send the query. A subscription is not deleted because its accessRight is unavailable; its notifications
+//! wait.
 
 use super::{Config, Desk, OutboundClient};
 use crate::subtree::{Lease, LeaseFuture, Rights, RightsError, Shards, Source, WeakShards};
@@ -30,12 +31,13 @@ use tokio::sync::{broadcast, watch};
 
 /// Maximum number of registered SCLs that receive an announcement addressed to all.
 const REGISTERED_MAX: usize = 1_000;
-/// Number of changed rights that a listener may lag behind; after that it checks everything.
+/// Number of accessRight changes by which a listener may lag; beyond that, the listener rechecks everything.
 const CHANGES_MAX: usize = 1_024;
-/// Maximum number of concurrent queries for the links of these SCLs.
+/// Maximum number of concurrent queries for the links of registered SCLs.
 const ASKED_AT_ONCE: usize = 8;
 
-/// The cache; cheap to clone. It is created before the shards that use it, and sends no queries until it is connected.
+/// The accessRight cache; cheap to clone. It is created before the shards that use it, and sends no queries until it is
+/// connected.
 #[derive(Clone)]
 pub struct RightsCache {
     inner: Arc<Inner>,
@@ -55,16 +57,16 @@ struct Inner {
 }
 
 counters! {
-    /// Lookups of rights from other shards and SCLs.
+    /// Lookups of accessRights from other shards and SCLs.
     pub struct LookupCounters {
-        /// The right was cached.
+        /// The accessRight was cached.
         hits = "hit",
         /// The owner had to be queried.
         misses = "miss",
     }
 }
 
-/// Set once edges can carry requests out of the cluster.
+/// The client for outbound requests; set once edges can send requests out of the cluster.
 pub(super) type WayOut = Arc<OnceLock<Arc<dyn OutboundClient>>>;
 
 /// Two generations: when `young` is full, it replaces `old`. Entries that are used in time move back to `young`.
@@ -78,7 +80,7 @@ struct LeaseCache {
 type LeaseQuery = watch::Receiver<Option<Result<Lease, RightsError>>>;
 
 impl RightsCache {
-    /// An empty cache.
+    /// Creates an empty cache.
     pub fn new(config: &Config) -> RightsCache {
         RightsCache {
             inner: Arc::new(Inner {
@@ -106,7 +108,7 @@ impl RightsCache {
         &self.inner.looked_up
     }
 
-    /// Enables queries to other SCLs, over the same path as the desk's requests. Only the first call has an effect.
+    /// Enables queries to other SCLs through the router's outbound client. Only the first call has an effect.
     pub fn reach_out(&self, desk: &Desk) {
         let _ = self.inner.outside.set(desk.way_out());
     }
@@ -132,7 +134,7 @@ impl Rights for RightsCache {
             let answered = asking.wait_for(Option::is_some).await;
             match answered.ok().and_then(|answer| answer.clone()) {
                 Some(answer) => answer,
-                None => Err(RightsError { of, why: "the question was dropped".to_owned() }),
+                None => Err(RightsError { of, why: "the query was dropped".to_owned() }),
             }
         })
     }
@@ -204,7 +206,7 @@ impl Inner {
         Ok(Lease { representation, asked: start, until: start + self.lease, is_unsure: false })
     }
 
-    /// Retrieves a right from another SCL, in the name of this SCL.
+    /// Retrieves an accessRight from another SCL, with this SCL as the requestingEntity.
     async fn ask_elsewhere(&self, uri: &str, start: Instant) -> Result<Lease, RightsError> {
         let until = start + self.lease_elsewhere;
         let failed = |why: &str| RightsError { of: Source::Elsewhere(uri.to_owned()), why: why.to_owned() };
@@ -218,7 +220,8 @@ impl Inner {
         }
         let request = RequestPrimitive::new(Method::Retrieve, Path::scl_base(), Entity(scl.base.clone()));
         let answer = outside.exchange(uri.to_owned(), request, Instant::now() + self.timeout).await;
-        // A proxy's error page has no reason, and a failed connection is no refusal.
+        // Only the SCL's own rejection counts: a proxy's error page has no reason, and a connection failure has another
+        // status.
         let is_own_refusal = !answer.info.is_empty()
             && matches!(
                 answer.status,
@@ -229,9 +232,9 @@ impl Inner {
             );
         let representation = match (answer.status, answer.body) {
             (StatusCode::Ok, Body::Representation(representation)) => Some(Arc::new(representation)),
-            (StatusCode::ServiceUnavailable, _) => return Err(failed("no way out of the cluster")),
+            (StatusCode::ServiceUnavailable, _) => return Err(failed("no edge can send the request")),
             (status, _) => {
-                tracing::debug!(uri, ?status, "an access right of another SCL cannot be retrieved");
+                tracing::debug!(uri, ?status, "failed to retrieve an accessRight from another SCL");
                 None
             }
         };
@@ -258,8 +261,8 @@ fn some(scls: Vec<NamedReference>) -> Option<Representation> {
     (!scls.is_empty()).then(|| announce::registered(scls))
 }
 
-/// Returns the registered SCLs with their `link`: at most [`REGISTERED_MAX`], the first of each shard in name order. It
-/// queries every shard and every SCL, so only announcements to all SCLs use it, at most once per lease.
+/// Returns the registered SCLs with their `link`: at most [`REGISTERED_MAX`], the first of each shard in name order.
+/// This queries every shard and every scl resource, so only announcements to all SCLs use it, at most once per lease.
 async fn registered(
     shards: &WeakShards,
     client: &Client,
@@ -304,7 +307,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_more_is_remembered_than_there_is_room_for_and_the_newest_stays() {
+    fn the_cache_is_bounded_and_keeps_the_newest_entries() {
         let mut known = LeaseCache::default();
         let now = Instant::now();
         let lease = Lease { representation: None, asked: now, until: now, is_unsure: false };
@@ -314,6 +317,6 @@ mod tests {
             assert!(known.young.len() + known.old.len() <= 8);
             assert!(known.young.contains_key(&path(n)));
         }
-        assert!(known.old.contains_key(&path(95)), "the generation before is still there");
+        assert!(known.old.contains_key(&path(95)), "the previous generation is retained");
     }
 }

@@ -1,10 +1,10 @@
-//! Store and forward (docs/standard/procedures.md 16): the policies for another SCL, the networks that may be used now,
-//! and the sending of stored requests.
+//! Store and forward (docs/standard/procedures.md 16): the policies for another SCL, the choice of network, and the
+//! forwarding of stored requests.
 //!
 //! Policies are read from where they are stored, only for targets in use and at most once per [`LEASE`]; the tree is
-//! not scanned. Failures of a network are counted only on this node: a new leader starts from zero.
+//! not scanned. Network failures are counted only on this node, so a new leader starts from zero.
 //!
-//! Invariants: the memory for targets is limited; if the policies cannot be read, nothing is decided.
+//! Invariants: the target cache is bounded; no decision is made while the policies cannot be read.
 
 use super::Desk;
 use crate::clock;
@@ -26,11 +26,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Time after which a changed policy takes effect at the latest.
+/// Maximum time until a policy change takes effect.
 const LEASE: Duration = Duration::from_secs(1);
-/// Maximum number of SCLs in memory.
-const TARGETS_MAX: NonZeroUsize = NonZeroUsize::new(10_000).expect("more than 0");
-/// Shortest and longest pause between two queries for the response that the next SCL still owes.
+/// Maximum number of cached SCLs.
+const TARGETS_MAX: NonZeroUsize = NonZeroUsize::new(10_000).expect("the capacity is not zero");
+/// Minimum and maximum interval for polling the next SCL for a pending response.
 const ASK_MIN: Duration = Duration::from_millis(20);
 const ASK_MAX: Duration = Duration::from_secs(1);
 
@@ -48,7 +48,7 @@ struct Target {
     asked_at: Instant,
     /// `None` if no registered SCL has this address.
     policies: Option<Arc<Policies>>,
-    /// Consecutive failures of each network, and the end of its pause.
+    /// Consecutive failures of each network, and the end of its backoff.
     failed: HashMap<String, (u64, Timestamp)>,
 }
 
@@ -57,9 +57,9 @@ struct Target {
 pub enum ForwardOutcome {
     /// The response of the SCL.
     Answer(ResponsePrimitive),
-    /// The SCL was not reached or did not answer: try again later.
+    /// The SCL was unreachable or did not respond: retry later.
     Failed(ResponsePrimitive),
-    /// No network may be used for this time.
+    /// No network may be used for this duration.
     Wait(Duration),
 }
 
@@ -87,8 +87,8 @@ impl Desk {
         })
     }
 
-    /// Forwards a stored request with the correlationID `id`, by which the next SCL distinguishes a repetition from a
-    /// new request. `forced`: its deadline has passed, so it is sent regardless of the policies.
+    /// Forwards a stored request with the correlationID `id`, which the next SCL uses to deduplicate retries. If
+    /// `forced` is true, the request's deadline has passed, so it is sent regardless of the policies.
     pub async fn forward(
         &self,
         id: String,
@@ -98,7 +98,7 @@ impl Desk {
         deadline: Instant,
     ) -> ForwardOutcome {
         let Some(uri) = saf::outward_uri(&request.target).map(str::to_owned) else {
-            let info = "a stored request without an address";
+            let info = "the stored request has no target address";
             return ForwardOutcome::Answer(Refusal::new(StatusCode::InternalServerError, info).into());
         };
         let policies = match self.policies(&uri, deadline).await {
@@ -213,9 +213,8 @@ impl Targets {
     }
 }
 
-/// Returns true if another attempt may give another result: the SCL was not reached, or has no response yet. If the
-/// outcome is unknown (REQUEST_TIMEOUT, which may also come from this cluster), a repetition with the same id returns
-/// it.
+/// Returns true if a retry may give a different result: the SCL was unreachable or has no response yet. If the outcome
+/// is unknown (REQUEST_TIMEOUT, which may also come from this cluster), a retry with the same id returns the outcome.
 fn is_transient(answer: &ResponsePrimitive) -> bool {
     let is_unanswered = matches!(
         answer.status,

@@ -1,6 +1,6 @@
-//! One node with groups of one voter and real storage: the behaviour that clients of the front desk rely on.
+//! Tests of the behavior that the router's clients rely on, using one node with single-voter groups and real storage.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests, too")]
+#![allow(clippy::unwrap_used, reason = "also applies to test helpers")]
 
 mod aggregation;
 mod channels;
@@ -50,7 +50,7 @@ impl Node {
             shard.group().found(BTreeSet::from([ME])).await.unwrap();
         }
         for shard in node.shards.all() {
-            until("the shard is led", || shard.is_open() && shard.group().serves_reads().is_ok()).await;
+            until("the shard has a leader", || shard.is_open() && shard.group().serves_reads().is_ok()).await;
         }
         node
     }
@@ -204,7 +204,7 @@ fn hold(node: &Node, path: &str) -> oneshot::Sender<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_created_is_read() {
+async fn a_created_resource_can_be_retrieved() {
     let node = Node::leading(2, |_, _| {}).await;
     node.create_container("c").await;
     let container = representation(node.ask(&retrieve("/containers/c")).await);
@@ -220,12 +220,12 @@ async fn what_is_created_is_read() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_request_that_is_sent_again_is_applied_once_and_answered_the_same() {
+async fn a_retried_request_is_applied_once_and_gets_the_same_response() {
     let node = Node::leading(1, |_, _| {}).await;
     node.create_container("c").await;
     let id = new_id();
     let create = create_instance("c", "1");
-    // Two simultaneous requests, and one long afterwards.
+    // Two concurrent requests, and one after both have completed.
     let first = node.send(&create, id, DEADLINE_MS);
     let second = node.send(&create, id, DEADLINE_MS);
     let answers =
@@ -244,7 +244,7 @@ async fn a_request_that_is_sent_again_is_applied_once_and_answered_the_same() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_subtree_that_breaks_takes_nobody_with_it_and_starts_again() {
+async fn a_panicking_subtree_actor_restarts_without_affecting_others() {
     let node = Node::leading(1, |_, _| {}).await;
     for name in ["bad", "good"] {
         node.create_container(name).await;
@@ -261,7 +261,7 @@ async fn a_subtree_that_breaks_takes_nobody_with_it_and_starts_again() {
     go.send(()).unwrap();
     for answered in waiting {
         let answered = tokio::time::timeout(PATIENCE, answered).await.unwrap().unwrap();
-        assert!(matches!(answered, What::Busy(_)), "nothing was done, and it says so: {answered:?}");
+        assert!(matches!(answered, What::Busy(_)), "Busy reports that nothing was executed: {answered:?}");
     }
     assert_eq!(node.ask(&create_instance("good", "2")).await.status, StatusCode::Created);
     assert_eq!(node.ask(&create_instance("bad", "1")).await.status, StatusCode::Created);
@@ -289,7 +289,7 @@ async fn a_full_subtree_is_busy_and_the_others_are_not() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_write_is_answered_before_its_deadline_and_not_begun_after_it() {
+async fn a_write_gets_a_response_before_its_deadline_and_is_not_started_after_it() {
     let node = Node::leading(1, |_, config| config.margin_max = Duration::from_secs(1)).await;
     node.create_container("c").await;
     let release = hold(&node, "/containers/c");
@@ -311,12 +311,12 @@ async fn an_idle_subtree_has_no_actor() {
     let node = Node::leading(1, |shards, _| shards.idle = Duration::from_millis(50)).await;
     node.create_container("c").await;
     let shard = node.shard_of("/containers/c");
-    until("the actor goes", || shard.subtrees() == 0).await;
+    until("the actor stops", || shard.subtrees() == 0).await;
     assert_eq!(node.ask(&create_instance("c", "x")).await.status, StatusCode::Created);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_shard_has_no_more_actors_than_it_may() {
+async fn a_shard_limits_its_number_of_actors() {
     let node = Node::leading(1, |shards, _| shards.subtrees_max = 2).await;
     for name in ["a", "b"] {
         let _ = hold(&node, &format!("/containers/{name}"));
@@ -327,25 +327,25 @@ async fn a_shard_has_no_more_actors_than_it_may() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_right_of_another_shard_is_known_for_its_lease_and_asked_for_again() {
+async fn an_access_right_from_another_shard_is_cached_until_its_lease_expires() {
     let node = Node::leading(2, |_, desk| desk.rights_lease = Duration::from_millis(80)).await;
     let collection = Source::Here(path_of("/applications"));
     assert!(node.rights.cached(&collection).is_none());
     let asked = Instant::now();
     let lease = node.rights.fetch(&collection).await.unwrap();
-    assert!(lease.representation.is_some(), "collections are there from the founding on");
+    assert!(lease.representation.is_some(), "root collections exist from the start");
     assert!(lease.until <= Instant::now() + Duration::from_millis(80));
     assert!(node.rights.cached(&collection).is_some() || !lease.is_fresh());
-    until("the lease is over", || node.rights.cached(&collection).is_none()).await;
+    until("the lease expires", || node.rights.cached(&collection).is_none()).await;
     assert!(Instant::now() >= lease.until && lease.until >= asked + Duration::from_millis(80));
 
     let nothing = node.rights.fetch(&Source::Here(path_of("/accessRights/none"))).await.unwrap();
-    assert!(nothing.representation.is_none(), "that there is none is known, too");
+    assert!(nothing.representation.is_none(), "a missing resource also gets a lease");
 
     let again = node.rights.fetch(&collection).await.unwrap();
     assert!(again.is_fresh());
     node.rights.changed(&path_of("/applications"));
-    assert!(node.rights.cached(&collection).is_none(), "what changed here is forgotten at once");
+    assert!(node.rights.cached(&collection).is_none(), "a local change invalidates the cache immediately");
 }
 
 /// Creates a container that is to be announced at an scl; returns the stored sclList.
@@ -360,18 +360,18 @@ async fn announced_to(node: &Node, container: &str, scl: &str) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_scl_that_registered_after_it_was_found_missing_is_announced_to_at_once() {
+async fn an_scl_that_registered_after_it_was_found_missing_is_announced_to_immediately() {
     let node = Node::leading(4, |_, desk| desk.rights_lease = Duration::from_secs(3600)).await;
     let address = "/m2m/scls/gw";
     let scl = path_of("/scls/gw");
     let of_scl = node.shard_of("/scls/gw").id();
-    // Containers in other shards than the scl, which is therefore leased.
+    // Containers in a different shard from the scl, so that the scl is read through the lease cache.
     let mut elsewhere = (0..).map(|n| format!("c{n}"));
     let mut next = || elsewhere.find(|name| node.shard_of(&format!("/containers/{name}")).id() != of_scl);
     let before = next().unwrap();
     let after = next().unwrap();
     assert!(announced_to(&node, &before, address).await.is_empty());
-    let known = node.rights.cached(&Source::Here(scl)).expect("it is remembered");
+    let known = node.rights.cached(&Source::Here(scl)).expect("the absence is cached");
     assert!(known.representation.is_none());
 
     node.register("gw", "http://gw.example.org/m2m").await;
@@ -388,7 +388,7 @@ fn created(name: &str, expires: Option<Timestamp>) -> Operation {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_falls_due_goes() {
+async fn expired_resources_are_deleted() {
     let node = Node::leading(1, |_, _| {}).await;
     let shard = node.shard_of("/containers/soon");
     let in_ms = |ms| Some(Timestamp(crate::clock::now().0 + ms));
@@ -404,7 +404,7 @@ async fn what_falls_due_goes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_owed_is_told_and_stays_until_it_is_acknowledged() {
+async fn outbox_entries_are_signaled_and_stay_until_acknowledged() {
     let node = Node::leading(1, |_, _| {}).await;
     let shard = node.shard_of("/containers/a");
     let queue = path_of("/containers");
@@ -412,11 +412,11 @@ async fn what_is_owed_is_told_and_stays_until_it_is_acknowledged() {
     told.mark_unchanged();
     shard.operate(created("a", None)).await.unwrap();
     tokio::time::timeout(PATIENCE, told.changed()).await.unwrap().unwrap();
-    until("the queue is told", || shard.take_queues().iter().any(|(told, _)| *told == queue)).await;
-    assert!(shard.take_queues().is_empty(), "told once");
+    until("the queue is signaled", || shard.take_queues().iter().any(|(told, _)| *told == queue)).await;
+    assert!(shard.take_queues().is_empty(), "signaled once");
     shard.operate(created("b", None)).await.unwrap();
     let told: Vec<Path> = shard.take_queues().into_iter().map(|(told, _)| told).collect();
-    assert_eq!(told, std::slice::from_ref(&queue), "visible before the answer");
+    assert_eq!(told, std::slice::from_ref(&queue), "visible before the response");
 
     let owed = shard.outbox(&queue, 10).unwrap();
     assert_eq!(owed.len(), 2);
@@ -480,7 +480,7 @@ fn by_device(mut request: RequestPrimitive) -> RequestPrimitive {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_right_of_another_shard_decides_about_reads_and_writes() {
+async fn an_access_right_from_another_shard_governs_reads_and_writes() {
     let (node, right) = node_with_a_right(&["READ", "CREATE"]).await;
     let instances = "/containers/c/contentInstances";
     let created = node.ask(&by_device(create_instance("c", "1"))).await;
@@ -496,11 +496,11 @@ async fn a_right_of_another_shard_decides_about_reads_and_writes() {
     let gone = node.ask(&request(Method::Delete, &right, Body::None)).await;
     assert_eq!(gone.status, StatusCode::Ok, "{}", gone.info);
     let hidden = node.ask(&by_device(retrieve("/containers/c"))).await;
-    assert_eq!(hidden.status, StatusCode::NotFound, "the default right knows no device");
+    assert_eq!(hidden.status, StatusCode::NotFound, "the default accessRight does not admit the device");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_notify_is_stored_if_its_issuer_may_create_there() {
+async fn a_notification_is_stored_if_its_issuer_may_create_there() {
     let (node, _right) = node_with_a_right(&["READ", "CREATE"]).await;
     let bytes = Bytes::from_static(b"<x/>");
     let carried = Value::Binary { content_type: Some("application/xml".to_owned()), bytes: bytes.clone() };
@@ -516,7 +516,7 @@ async fn a_notify_is_stored_if_its_issuer_may_create_there() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_subscriber_is_told_only_while_it_may_read() {
+async fn a_subscriber_is_notified_only_while_it_may_read() {
     let (node, right) = node_with_a_right(&["READ"]).await;
     let mut subscription = Representation::new(ResourceType::Subscription);
     subscription.set("id", Value::Text("s".to_owned()));
@@ -535,7 +535,7 @@ async fn a_subscriber_is_told_only_while_it_may_read() {
 }
 
 #[tokio::test]
-async fn questions_for_the_same_right_at_the_same_time_are_one() {
+async fn concurrent_queries_for_the_same_access_right_are_coalesced() {
     let node = Node::leading(2, |_, _| {}).await;
     let collection = Source::Here(path_of("/applications"));
     let first = node.rights.fetch(&collection);
@@ -544,9 +544,9 @@ async fn questions_for_the_same_right_at_the_same_time_are_one() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_state_that_cannot_be_read_is_not_guessed_at_and_ends_the_replica() {
+async fn unreadable_state_stops_the_replica() {
     let node = Node::leading(1, |_, _| {}).await;
-    // Nothing has read or written it, so no cache knows it.
+    // The path has not been read or written, so it is in no cache.
     let path = path_of("/containers/c");
     let key = [&[1], path.subtree().slot().0.to_be_bytes().as_slice(), &Key::resource(&path).bytes].concat();
     let mut batch = Batch::default();
@@ -561,7 +561,7 @@ async fn a_state_that_cannot_be_read_is_not_guessed_at_and_ends_the_replica() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_request_for_another_node_is_sent_there() {
+async fn a_request_for_another_node_is_redirected() {
     let map = ShardMap::found(2, &[ME, NodeId(22)], 1);
     let node = Node::new(map.clone(), |_, _| {}).await;
     // One shard is not on this node, the other has no members yet, so it has no leader.
@@ -577,7 +577,7 @@ async fn a_request_for_another_node_is_sent_there() {
         }
         asked.insert(owner.id);
     }
-    assert_eq!(asked.len(), 2, "both shards were asked for");
+    assert_eq!(asked.len(), 2, "both shards were addressed");
 
     node.views.send_replace(None);
     let answer = node.send(&create_container("c"), new_id(), DEADLINE_MS).await.unwrap();
@@ -585,7 +585,7 @@ async fn a_request_for_another_node_is_sent_there() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_a_node_may_ask_on_behalf_of_the_tree() {
+async fn only_a_node_may_send_internal_queries() {
     let node = Node::leading(1, |_, _| {}).await;
     let ask = |kind: v1::internal::Kind, internal| {
         let what = submission::What::Internal(v1::Internal { kind: Some(kind) });
@@ -604,7 +604,7 @@ async fn only_a_node_may_ask_on_behalf_of_the_tree() {
     assert!(matches!(refused, What::Refused(_)), "{refused:?}");
 }
 
-/// Returns the explanation whether an entity may do something, after checking it against the response to a real
+/// Returns the explanation of whether an entity may do something, after checking it against the response to a real
 /// request.
 async fn explained(node: &Node, entity: &str, method: Method, path: &str) -> v1::Explanation {
     let mut asked = request(method, path, Body::None);
@@ -622,7 +622,7 @@ async fn explained(node: &Node, entity: &str, method: Method, path: &str) -> v1:
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_explanation_says_what_a_request_would_be_answered() {
+async fn an_explanation_predicts_the_status_of_a_request() {
     let node = Node::leading(4, |_, _| {}).await;
     assert_eq!(node.ask(&create_right("readers", "READ")).await.status, StatusCode::Created);
     assert_eq!(node.ask(&found_by("open", &[], Some("readers"))).await.status, StatusCode::Created);
@@ -630,7 +630,7 @@ async fn an_explanation_says_what_a_request_would_be_answered() {
     let b = "/m2m/applications/b";
     for (method, path, refused, last) in [
         (Method::Retrieve, "/containers/open", "", "gives /m2m/applications/b READ by all"),
-        // Governed by the right of the container.
+        // Governed by the container's accessRight.
         (Method::Retrieve, "/containers/open/contentInstances", "", "gives /m2m/applications/b READ by all"),
         (Method::Delete, "/containers/open", "STATUS_PERMISSION_DENIED", "no permission gives it DELETE"),
         (Method::Retrieve, "/containers/closed", "STATUS_NOT_FOUND", "/m2m/applications/b is not among them"),
@@ -670,7 +670,7 @@ async fn a_root_collection_lists_the_members_of_all_shards_in_the_order_of_their
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_stopped_node_was_asked_is_answered() {
+async fn a_stopping_node_responds_to_pending_requests() {
     let node = Node::leading(1, |_, _| {}).await;
     node.create_container("c").await;
     let release = hold(&node, "/containers/c");
@@ -688,7 +688,7 @@ async fn what_a_stopped_node_was_asked_is_answered() {
 async fn an_scl_of_another_shard_may_be_announced_to_and_one_that_is_not_registered_may_not() {
     let node = Node::leading(16, |_, _| {}).await;
     node.register("gw1", "http://gw1.example.org/base").await;
-    // A container in another shard than the scl.
+    // A container in a different shard from the scl.
     let of_scl = node.shard_of("/scls/gw1").id();
     let elsewhere = |name: &String| node.shard_of(&format!("/containers/{name}")).id() != of_scl;
     let name = (0..100).map(|n| format!("c{n}")).find(elsewhere).unwrap();
@@ -730,7 +730,7 @@ fn found_by(name: &str, strings: &[&str], right: Option<&str>) -> RequestPrimiti
     request
 }
 
-/// Returns an accessRight that gives every entity this permission, also on the right itself.
+/// Returns an accessRight that gives every entity this permission, including on the accessRight itself.
 fn create_right(name: &str, flag: &str) -> RequestPrimitive {
     let one = |name, field, value| Value::Struct(Struct { name, fields: vec![(field, value)] });
     let permissions = || {
@@ -761,12 +761,12 @@ async fn discover(node: &Node, entity: &str, string: &str, max_size: Option<i64>
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn discovery_finds_in_all_shards_what_the_entity_may_know_of() {
+async fn discovery_finds_the_permitted_resources_in_all_shards() {
     let node = Node::leading(4, |_, desk| desk.discovered_max = 20).await;
     for (name, flag) in [("seen", "DISCOVER"), ("known", "WRITE")] {
         assert_eq!(node.ask(&create_right(name, flag)).await.status, StatusCode::Created);
     }
-    // Rights and resources are spread over the shards: most rights are in another shard than the resources they govern.
+    // Resources are spread over the shards, so most are in a different shard from their accessRight.
     for n in 0..30 {
         let right = [Some("seen"), Some("known"), None][n % 3];
         let created = node.ask(&found_by(&format!("c{n:02}"), &["all", ["even", "odd"][n % 2]], right)).await;
@@ -782,12 +782,12 @@ async fn discovery_finds_in_all_shards_what_the_entity_may_know_of() {
     let (uris, truncated) = discover(&node, "/m2m/applications/a", "even", None).await;
     let expected: Vec<String> =
         (0..30).step_by(2).filter(|n| n % 3 != 2).map(|n| format!("/m2m/containers/c{n:02}")).collect();
-    assert_eq!((uris, truncated), (expected, false), "any flag is enough, no right hides");
+    assert_eq!((uris, truncated), (expected, false), "any flag suffices; without one, a resource is hidden");
 
     let (uris, truncated) = discover(&node, "/m2m", "even", Some(3)).await;
     assert_eq!((uris.len(), truncated), (3, true));
     let (uris, truncated) = discover(&node, "/m2m", "even", Some(15)).await;
-    assert_eq!((uris.len(), truncated), (15, false), "as many as were asked for is not more");
+    assert_eq!((uris.len(), truncated), (15, false), "exactly maxSize matches are not truncated");
     let (uris, truncated) = discover(&node, "/m2m", "all", Some(1_000)).await;
     assert_eq!((uris.len(), truncated), (20, true), "the node's own limit");
     assert_eq!(discover(&node, "/m2m", "none", None).await, (Vec::new(), false));

@@ -1,7 +1,7 @@
-//! The changes that devices have to make, in the leader's memory.
+//! Changes that devices still have to apply, queued in the leader's memory.
 //!
-//! A change waits as long as its request. That of a request that tolerates a delay also waits between the tries of the request, so
-//! that the device gets it whenever it opens a session; the next try finds the outcome.
+//! A change stays queued while its request is pending. If the request tolerates a delay, the change also stays queued
+//! between retries, so that the device receives it whenever it opens a session; the next retry collects the outcome.
 
 use banyan_model::{Path, RequestId, query::ParameterChange};
 use parking_lot::Mutex;
@@ -11,24 +11,24 @@ use std::{
 };
 use tokio::sync::oneshot;
 
-/// Time after which a change is dropped if its request does not come again.
+/// Time after which a change is dropped if its request is not retried.
 const KEPT_FOR: Duration = Duration::from_secs(300);
-/// Limit of changes that wait between the tries of their requests.
+/// Maximum number of changes that stay queued between retries.
 const KEPT_MAX: usize = 10_000;
 
-/// The changes, by the devices' collections of management objects.
+/// Queued changes, keyed by each device's collection of management objects.
 #[derive(Default)]
 pub(super) struct WaitingChanges(Mutex<HashMap<Path, Vec<WaitingChange>>>);
 
 pub(super) struct WaitingChange {
     change: ParameterChange,
-    /// True once a session has it.
+    /// True once a session has received the change.
     pub(super) is_taken: bool,
-    /// The request, if the change waits between its tries.
+    /// The request's id, if the change stays queued between retries.
     request: Option<RequestId>,
-    /// The latest try, until it is answered.
+    /// Response channel of the latest attempt, until the outcome is sent.
     answer: Option<oneshot::Sender<DeviceAnswer>>,
-    /// An outcome that came between two tries.
+    /// An outcome that arrived between two attempts.
     outcome: Option<DeviceAnswer>,
     asked_at: Instant,
 }
@@ -36,15 +36,15 @@ pub(super) struct WaitingChange {
 /// The outcome of a change.
 #[derive(Default)]
 pub(super) struct DeviceAnswer {
-    /// Why the device refused it.
+    /// The reason why the device rejected the change.
     pub(super) fault: Option<String>,
-    /// The messages of the session, if they were wanted.
+    /// The session's messages, if tracing was requested.
     pub(super) messages: String,
 }
 
 impl WaitingChanges {
-    /// Adds a change, or finds that of an earlier try of the same request. `request`: the change waits between the tries.
-    /// Returns its number, and the outcome when it is known.
+    /// Adds a change, or finds the change from an earlier attempt of the same request. If `request` is set, the change
+    /// stays queued between retries. Returns the change's number and a receiver for its outcome.
     pub(super) fn add(
         &self,
         mgmt_objs: &Path,
@@ -63,7 +63,7 @@ impl WaitingChanges {
             match entry.outcome.take() {
                 Some(outcome) => {
                     changes.swap_remove(at);
-                    // The receiver is this function's own.
+                    // Cannot fail: this function still holds the receiver.
                     let _ = answer.send(outcome);
                 }
                 None => entry.answer = Some(answer),
@@ -71,7 +71,8 @@ impl WaitingChanges {
             return (number, answered);
         }
         let request = request.filter(|_| waiting.values().map(Vec::len).sum::<usize>() < KEPT_MAX);
-        // A session may report to the next leader, which must not take the number for one of its own.
+        // The number is random because a session may report to a new leader, which must not mistake it for one of its
+        // own.
         let change = ParameterChange { number: rand::random(), ..change };
         let number = change.number;
         let answer = Some(answer);
@@ -93,7 +94,7 @@ impl WaitingChanges {
         .collect()
     }
 
-    /// Takes the outcome of a change. Returns false if nobody wants it.
+    /// Records the outcome of a change. Returns false if the change is no longer queued.
     pub(super) fn set_outcome(&self, mgmt_objs: &Path, number: u64, outcome: DeviceAnswer) -> bool {
         let mut waiting = self.0.lock();
         let changes = waiting.get_mut(mgmt_objs).into_iter().flatten();
@@ -112,7 +113,7 @@ impl WaitingChanges {
         true
     }
 
-    /// Ends the try of a request. Returns `None` if its change goes on waiting, and else whether a session has got it.
+    /// Abandons an attempt. Returns `None` if the change stays queued; otherwise, whether a session has received it.
     pub(super) fn gave_up(&self, mgmt_objs: &Path, number: u64) -> Option<bool> {
         let mut waiting = self.0.lock();
         for changes in waiting.values_mut() {
@@ -128,7 +129,7 @@ impl WaitingChanges {
         Some(remove(&mut waiting, mgmt_objs, number).is_some_and(|waiting| waiting.is_taken))
     }
 
-    /// Returns true if a change waits for the device.
+    /// Returns true if a change is queued for the device.
     pub(super) fn has(&self, mgmt_objs: &Path) -> bool {
         let waiting = self.0.lock();
         waiting.get(mgmt_objs).is_some_and(|changes| changes.iter().any(|change| change.outcome.is_none()))
@@ -158,14 +159,14 @@ mod tests {
     }
 
     #[test]
-    fn a_change_that_tolerates_a_delay_waits_between_the_tries_of_its_request() {
+    fn a_change_that_tolerates_a_delay_stays_queued_between_retries() {
         let changes = WaitingChanges::default();
         let at = mgmt_objs();
         let request = Some(RequestId { session: 7, sequence: 1, acked_below: 0 });
         let (number, answered) = changes.add(&at, ParameterChange::default(), request);
         drop(answered);
-        assert_eq!(changes.gave_up(&at, number), None, "it goes on waiting");
-        assert_eq!(changes.take(&at).len(), 1, "the device comes between two tries");
+        assert_eq!(changes.gave_up(&at, number), None, "the change stays queued");
+        assert_eq!(changes.take(&at).len(), 1, "the device connects between two attempts");
         assert!(changes.set_outcome(&at, number, DeviceAnswer::default()));
         assert!(!changes.has(&at) && changes.take(&at).is_empty());
         let (again, mut answered) = changes.add(&at, ParameterChange::default(), request);
@@ -176,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn the_change_of_any_other_request_ends_with_it() {
+    fn any_other_change_is_dropped_with_its_request() {
         let changes = WaitingChanges::default();
         let at = mgmt_objs();
         for is_taken in [false, true] {

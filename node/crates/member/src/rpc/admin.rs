@@ -17,12 +17,12 @@ use tonic::{Request, Response, Status};
 /// Upper bound for the time that a node may take to step down.
 const STEP_DOWN_MAX: Duration = Duration::from_secs(60);
 
-/// Access to the node's condition; the composition root implements it.
+/// Access to the node's status, implemented by the composition root.
 pub trait Operator: Send + Sync + 'static {
     /// Returns the node's current status.
     fn status(&self) -> BoxFuture<'_, v1::NodeStatus>;
 
-    /// Hands over leaderships; returns when this node leads nothing, at the latest after `deadline`.
+    /// Transfers all leaderships; returns when this node leads no group, or after `deadline`.
     fn step_down(&self, deadline: Duration) -> BoxFuture<'_, v1::NodeStatus>;
 
     /// Returns the requests stored for other SCLs in the shards that this node leads.
@@ -31,16 +31,16 @@ pub trait Operator: Send + Sync + 'static {
     /// Returns the subscriptions at or below a path in the shards that this node leads, with their undelivered entries.
     fn subscriptions(&self, below: Path) -> BoxFuture<'_, v1::SubscriptionsAnswer>;
 
-    /// Returns a copy of a group's state if this node leads it; with `own`, the state of the local replica.
+    /// Returns a snapshot of a group's state if this node is its leader; with `own`, a snapshot of the local replica.
     fn copy(&self, group: u64, own: bool) -> BoxFuture<'_, Result<Arc<Copy>, CopyError>>;
 
-    /// Returns the number of the cluster; 0 if there is none yet.
+    /// Returns the cluster ID; 0 if there is no cluster yet.
     fn cluster(&self) -> u64;
 }
 
-/// Time limit for an explanation: a leader and rights of other SCLs may have to be found first.
+/// Timeout for an explanation, which may first have to find a leader and retrieve accessRights from other SCLs.
 const EXPLAINED_WITHIN: Duration = Duration::from_secs(10);
-/// Time limit for requests about keys: an import of many keys takes long.
+/// Timeout for key requests; importing many keys is slow.
 const KEYS_WITHIN: Duration = Duration::from_secs(60);
 
 pub(super) struct Service {
@@ -48,7 +48,8 @@ pub(super) struct Service {
     pub(super) client: Client,
     pub(super) directory: Directory,
     pub(super) guard: Guard,
-    /// Allows one copy at a time, from start to last octet: followers that need a snapshot come first.
+    /// Allows one snapshot download at a time, held until its last byte, because followers that need a snapshot have
+    /// priority.
     pub(super) copies: Arc<Semaphore>,
     pub(super) stopping: watch::Receiver<bool>,
 }
@@ -117,7 +118,7 @@ impl Admin for Service {
 
     async fn keys(&self, request: Request<v1::KeysQuestion>) -> Result<Response<v1::KeysAnswer>, Status> {
         self.guard.node(&request)?;
-        let kind = request.into_inner().kind.ok_or_else(|| Status::invalid_argument("nothing is asked"))?;
+        let kind = request.into_inner().kind.ok_or_else(|| Status::invalid_argument("the key request is empty"))?;
         match self.client.operate_keys(kind, tokio::time::Instant::now() + KEYS_WITHIN).await {
             Ok(answer) => Ok(Response::new(answer)),
             Err(RequestError::Refused(why)) => Err(Status::failed_precondition(why)),
@@ -145,7 +146,7 @@ impl Admin for Service {
     async fn copy(&self, request: Request<v1::CopyRequest>) -> Result<Response<Self::CopyStream>, Status> {
         self.guard.node(&request)?;
         let Ok(permit) = self.copies.clone().try_acquire_owned() else {
-            return Err(Status::unavailable("this node is sending a copy to somebody else"));
+            return Err(Status::unavailable("this node is already sending a snapshot to another client"));
         };
         let v1::CopyRequest { group, own_replica } = request.into_inner();
         let copy = self.operator.copy(group, own_replica).await.map_err(|error| match error {
@@ -166,7 +167,7 @@ impl Admin for Service {
     }
 }
 
-/// Streams the content of a copy, read at the receiver's speed.
+/// Streams the content of a snapshot at the receiver's pace.
 fn pieces(
     copy: Arc<Copy>,
     permit: OwnedSemaphorePermit,

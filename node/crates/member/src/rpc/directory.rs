@@ -1,4 +1,4 @@
-//! The service of the directory: the map and its changes, the identity of this node, and the admission of members.
+//! The cluster metadata service: the shard map and its changes, this node's identity, and the admission of members.
 
 use super::{
     role::{Guard, Role},
@@ -21,11 +21,11 @@ pub(super) struct Service {
     pub(super) stopping: watch::Receiver<bool>,
 }
 
-/// A node or edge that follows the directory.
+/// A node or edge that watches the cluster metadata.
 struct Follower {
     directory: Directory,
     views: watch::Receiver<Option<Arc<View>>>,
-    /// The state that it has, once it has all `parts`.
+    /// The epoch that the watcher has once it has received all `parts`.
     epoch: u64,
     takes_changes: bool,
     parts: Box<dyn Iterator<Item = v1::DirectoryState> + Send>,
@@ -105,7 +105,7 @@ impl directory_server::Directory for Service {
     async fn may_stop(&self, request: Request<v1::StopQuestion>) -> Result<Response<v1::StopAnswer>, Status> {
         self.guard.node(&request)?;
         let node = NodeId(request.into_inner().node);
-        let allowed = self.directory.allow_stop(node).ok_or(Status::unavailable("does not lead"))?;
+        let allowed = self.directory.allow_stop(node).ok_or(Status::unavailable("this node does not lead the metadata group"))?;
         Ok(Response::new(v1::StopAnswer { allowed }))
     }
 
@@ -113,7 +113,7 @@ impl directory_server::Directory for Service {
         self.guard.node(&request)?;
         let node = request.into_inner();
         if node.node == 0 || node.address.is_empty() {
-            return Err(Status::invalid_argument("a node has an id and an address"));
+            return Err(Status::invalid_argument("a joining node must have an ID and an address"));
         }
         Ok(Response::new(self.directory.admit(node).await))
     }

@@ -1,4 +1,4 @@
-//! The services through which edges receive deliveries, and operators learn which edges do.
+//! The services through which edges receive deliveries and operators list the connected edges.
 
 use super::{role::Guard, stopped};
 use crate::delivery::{Edges, Results};
@@ -31,12 +31,12 @@ impl Egress for Service {
         let mut frames = request.into_inner();
         let first = timeout(READY_TIMEOUT, frames.message())
             .await
-            .map_err(|_| Status::deadline_exceeded("the edge did not say that it is ready"))??;
+            .map_err(|_| Status::deadline_exceeded("timed out waiting for the edge's Ready frame"))??;
         let Some(What::Ready(ready)) = first.and_then(|frame| frame.what) else {
-            return Err(Status::invalid_argument("an edge first says that it is ready"));
+            return Err(Status::invalid_argument("an edge's first frame must be Ready"));
         };
         if ready.slots == 0 {
-            return Err(Status::invalid_argument("an edge without slots takes no deliveries"));
+            return Err(Status::invalid_argument("an edge must offer at least one delivery slot"));
         }
         let (jobs, results) = self.edges.connect(&ready);
         let stopping = self.stopping.clone();
@@ -58,7 +58,7 @@ impl ConnectedEdges for Service {
     }
 }
 
-/// Receives results until the edge sends no more; then the edge is removed, and its jobs end.
+/// Receives results until the stream closes, which removes the edge and closes its job stream.
 async fn read(mut frames: Streaming<v1::EdgeToNode>, results: Results) {
     loop {
         match frames.message().await {
@@ -67,10 +67,10 @@ async fn read(mut frames: Streaming<v1::EdgeToNode>, results: Results) {
                 results.subscriber_is_back(&subscriber);
             }
             Ok(Some(v1::EdgeToNode { what: Some(What::Report(report)) })) => results.reported(report),
-            // A frame of a later release, or a second greeting: there is nothing to answer.
-            Ok(Some(_)) => tracing::debug!("an edge's frame without a result"),
+            // A frame from a newer release, or a second Ready frame; neither needs a response.
+            Ok(Some(_)) => tracing::debug!("ignored an unexpected frame from an edge"),
             Ok(None) => return,
-            Err(status) => return tracing::debug!(%status, "an edge's stream broke"),
+            Err(status) => return tracing::debug!(%status, "egress stream from an edge failed"),
         }
     }
 }

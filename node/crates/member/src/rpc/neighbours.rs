@@ -1,4 +1,4 @@
-//! The directory's client for other nodes.
+//! The metadata group's client for other nodes.
 
 use crate::directory::{NeighbourError, Neighbours};
 use banyan_client::{Tls, TransportError};
@@ -12,13 +12,13 @@ use std::{future::Future, time::Duration};
 use tokio::{net::lookup_host, time::timeout};
 use tonic::{Code, Status, transport::Channel};
 
-/// Time limit for one request, including the connection.
+/// Timeout for one request, including connection setup.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Other nodes, reached by gRPC. Each request opens its own connection, because requests are rare.
 #[derive(Clone)]
 pub struct Remote {
-    /// Files of mutual TLS; `None`: the connection is not encrypted.
+    /// Mutual TLS files; `None` disables encryption.
     pub tls: Option<Tls>,
 }
 
@@ -28,7 +28,7 @@ enum AskError {
     Transport(#[from] TransportError),
     #[error("{}: {}", .0.code(), .0.message())]
     Status(#[from] Box<Status>),
-    #[error("no answer in time")]
+    #[error("request timed out")]
     Timeout,
 }
 
@@ -120,7 +120,7 @@ impl Neighbours for Remote {
         self.ask(address, |mut leader| async move {
             match leader.may_stop(v1::StopQuestion { node: node.0 }).await {
                 Ok(answer) => Ok(answer.into_inner().allowed),
-                // An older release knows no such question.
+                // An older release does not implement this RPC.
                 Err(status) if status.code() == Code::Unimplemented => Ok(true),
                 Err(status) => Err(status),
             }
@@ -133,7 +133,7 @@ impl Neighbours for Remote {
         match timeout(TIMEOUT, lookup_host(name)).await {
             Ok(Ok(addresses)) => Ok(addresses.map(|address| address.to_string()).collect()),
             Ok(Err(error)) => Err(failed(error.to_string())),
-            Err(_) => Err(failed("the name is not resolved in time".to_owned())),
+            Err(_) => Err(failed("name resolution timed out".to_owned())),
         }
     }
 }

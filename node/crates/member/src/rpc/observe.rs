@@ -1,4 +1,4 @@
-//! The service for observers: one stream for each, which its edge reads as fast as its client does.
+//! The watch service: one stream per watch, which the edge reads at its client's pace.
 
 use super::{role::Guard, stopped};
 use crate::request::Desk;

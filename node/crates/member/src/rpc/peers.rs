@@ -1,4 +1,4 @@
-//! Keeps connections to peers. Of two nodes, the one with the lower ID connects.
+//! Maintains connections to peers. In each pair of nodes, the one with the lower ID connects.
 
 use super::{MESSAGE_BYTES_MAX, raft_peer};
 use crate::directory::Directory;
@@ -17,19 +17,19 @@ use tokio::{
 use tonic::{Code, Status};
 
 const PAUSE_MIN: Duration = Duration::from_millis(50);
-/// Longest pause between attempts; short, so that a returning peer can take part in an election.
+/// Maximum reconnect delay; short, so that a returning peer can take part in an election.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
-/// Duration after which a connection counts as stable, so that the next pause is short again.
+/// Duration after which a connection counts as stable, which resets the backoff.
 const SOUND_AFTER: Duration = Duration::from_secs(5);
 
-/// Connects to every peer in the directory with a higher ID, and reconnects for as long as the future is polled.
+/// Connects to every cluster member with a higher ID, and reconnects for as long as the future is polled.
 pub async fn keep_linked(directory: Directory, links: Arc<Links>, tls: Option<Tls>) {
     let mut peers = directory.peers();
     let mut tasks = JoinSet::new();
     let mut dialled: BTreeMap<NodeId, (String, AbortHandle)> = BTreeMap::new();
     loop {
         let addresses = peers.borrow_and_update().clone();
-        // The peer has left or has a new address: its connection ends with its task.
+        // If the peer has left or has a new address, aborting the task closes its connection.
         dialled.retain(|node, (address, task)| {
             let same = addresses.get(node) == Some(address);
             if !same {
@@ -51,7 +51,7 @@ pub async fn keep_linked(directory: Directory, links: Arc<Links>, tls: Option<Tl
     }
 }
 
-/// Number of consecutive failures after which one line is logged.
+/// Number of consecutive failures after which a warning is logged, once.
 const SILENT_TO_TELL: u32 = 3;
 
 struct Dial {
@@ -66,13 +66,13 @@ enum DialError {
     Transport(#[from] TransportError),
     #[error("{0}")]
     Status(String),
-    /// The peer belongs to another cluster, was removed, or runs an incompatible release: connecting again does not
+    /// The peer belongs to another cluster, was removed, or runs an incompatible release, so reconnecting does not
     /// help.
-    #[error("it refuses: {0}")]
+    #[error("rejected by the peer: {0}")]
     Refused(String),
-    #[error("no answer in time")]
+    #[error("handshake timed out")]
     Timeout,
-    #[error("it is node {0:016x}")]
+    #[error("the address belongs to node {0:016x}")]
     Another(u64),
 }
 
@@ -93,18 +93,18 @@ impl Dial {
         loop {
             let start = Instant::now();
             match self.link(node, &address).await {
-                // The end of a connection is logged where it was made.
+                // `link` has already logged the disconnect.
                 Ok(()) => (was_refused, silent) = (false, SILENT_TO_TELL),
                 Err(error) => {
                     let refused = matches!(error, DialError::Refused(_));
                     let error = &error as &dyn std::error::Error;
                     silent = silent.saturating_add(1);
                     if refused && !was_refused {
-                        tracing::warn!(peer = %node, address, error, "peer refuses a link");
+                        tracing::warn!(peer = %node, address, error, "peer rejected the connection");
                     } else if silent == SILENT_TO_TELL {
                         tracing::warn!(peer = %node, address, error, "peer is not reachable");
                     } else {
-                        tracing::debug!(peer = %node, address, error, "peer not linked");
+                        tracing::debug!(peer = %node, address, error, "failed to connect to peer");
                     }
                     was_refused = refused;
                 }
@@ -116,10 +116,10 @@ impl Dial {
         }
     }
 
-    /// Connects and stays until the connection ends.
+    /// Connects and forwards frames until the connection closes.
     async fn link(&self, node: NodeId, address: &str) -> Result<(), DialError> {
         let channel = banyan_client::connect(address, self.tls.as_ref()).await?;
-        // Frames are sent on the stream of the greeting, but only after the other side has greeted, too.
+        // Frames are sent on the handshake's stream, but only after the peer has sent its Hello.
         let (linked, outgoing) = oneshot::channel::<FrameStream>();
         let outgoing = stream::once(outgoing).filter_map(|outgoing| ready(outgoing.ok())).flatten();
         let frames_out = stream::iter([raft_peer::greeting(&self.directory, Some(node))]).chain(outgoing);
@@ -138,9 +138,9 @@ impl Dial {
         if linked.send(link.outgoing).is_err() {
             return Err(DialError::Timeout);
         }
-        tracing::info!(%peer, address, "linked to peer");
+        tracing::info!(%peer, address, "connected to peer");
         raft_peer::receive(frames, link.incoming).await;
-        tracing::warn!(%peer, address, "peer lost");
+        tracing::warn!(%peer, address, "lost connection to peer");
         Ok(())
     }
 }

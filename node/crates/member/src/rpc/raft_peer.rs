@@ -1,4 +1,4 @@
-//! The Raft service between two nodes: the server side, and the greeting and frame handling of both sides.
+//! The Raft service between two nodes: the server side, and the handshake and frame handling of both sides.
 
 use super::{OLDEST_VERSION, VERSION, role::Guard, stopped};
 use crate::directory::Directory;
@@ -31,14 +31,14 @@ impl RaftPeer for Service {
         let mut frames = request.into_inner();
         let peer = greeted(&self.directory, &mut frames).await?;
         if peer >= self.directory.node() {
-            return Err(Status::failed_precondition("the node with the lower id dials"));
+            return Err(Status::failed_precondition("the node with the lower ID must open the connection"));
         }
         let link = self.links.attach(peer);
-        tracing::info!(%peer, "linked to peer");
+        tracing::info!(%peer, "connected to peer");
         let stopping = self.stopping.clone();
         crate::task::spawn(async move {
             tokio::select! {
-                () = receive(frames, link.incoming) => tracing::warn!(%peer, "peer lost"),
+                () = receive(frames, link.incoming) => tracing::warn!(%peer, "lost connection to peer"),
                 () = stopped(stopping) => {}
             }
         });
@@ -47,7 +47,7 @@ impl RaftPeer for Service {
     }
 }
 
-/// Returns the first frame of a side. `to`: the node that it connects to.
+/// Returns the Hello frame that each side sends first. `to` is the node being dialed.
 pub(super) fn greeting(directory: &Directory, to: Option<NodeId>) -> v1::RaftFrame {
     let hello = v1::Hello {
         cluster: directory.cluster(),
@@ -60,21 +60,22 @@ pub(super) fn greeting(directory: &Directory, to: Option<NodeId>) -> v1::RaftFra
     v1::RaftFrame { hello: Some(hello), messages: Vec::new() }
 }
 
-/// Reads the other side's greeting. Accepts only a node of the same cluster with a compatible protocol version.
+/// Reads the peer's Hello frame. Accepts only a node of the same cluster with a compatible protocol version.
 pub(super) async fn greeted(
     directory: &Directory,
     frames: &mut Streaming<v1::RaftFrame>,
 ) -> Result<NodeId, Status> {
     let first = timeout(GREETING_TIMEOUT, frames.message())
         .await
-        .map_err(|_| Status::deadline_exceeded("no greeting"))??;
-    let hello = first.and_then(|frame| frame.hello).ok_or(Status::invalid_argument("no greeting"))?;
+        .map_err(|_| Status::deadline_exceeded("timed out waiting for the Hello frame"))??;
+    let hello = first.and_then(|frame| frame.hello).ok_or(Status::invalid_argument("the first frame must be Hello"))?;
     let cluster = directory.cluster();
     if cluster == 0 {
-        return Err(Status::unavailable("not founded yet"));
+        return Err(Status::unavailable("the cluster is not initialized yet"));
     }
     if hello.cluster != cluster {
-        return Err(Status::failed_precondition(format!("this is cluster {cluster:016x}")));
+        let why = format!("cluster ID mismatch: expected {cluster:016x}, got {:016x}", hello.cluster);
+        return Err(Status::failed_precondition(why));
     }
     let versions = OLDEST_VERSION..=VERSION;
     if common_version(&hello, &versions).is_none() {
@@ -83,32 +84,32 @@ pub(super) async fn greeted(
         let first = versions.start();
         let last = versions.end();
         return Err(Status::failed_precondition(format!(
-            "release {release} speaks versions {oldest} to {version} with other nodes, release {ours} {first} to {last}: \
-             upgrade by way of a release between them"
+            "incompatible node protocol: release {release} supports versions {oldest} to {version}, release {ours} \
+             supports {first} to {last}; upgrade through an intermediate release"
         )));
     }
-    // Checked before the connection is registered: it would replace a working one to the same peer.
+    // Checked before the connection is registered, because it would replace a working connection to the same peer.
     if hello.to != 0 && hello.to != directory.node().0 {
-        return Err(Status::failed_precondition(format!("this is node {}", directory.node())));
+        let why = format!("node ID mismatch: dialed {}, but this is node {}", NodeId(hello.to), directory.node());
+        return Err(Status::failed_precondition(why));
     }
     if directory.is_removed(NodeId(hello.node)) {
         return Err(Status::failed_precondition("the node was removed from the cluster"));
     }
     if hello.node == 0 || hello.node == directory.node().0 {
-        return Err(Status::failed_precondition("a node cannot link to itself"));
+        return Err(Status::failed_precondition("a node cannot connect to itself"));
     }
     Ok(NodeId(hello.node))
 }
 
-/// Returns the newest version that both sides speak. As long as there is only one version, no other code needs the
-/// result.
+/// Returns the newest version that both sides support. While there is only one version, no other code needs the result.
 fn common_version(theirs: &v1::Hello, ours: &RangeInclusive<u32>) -> Option<u32> {
     let oldest = if theirs.oldest == 0 { theirs.version } else { theirs.oldest };
     let newest = theirs.version.min(*ours.end());
     (newest >= oldest && ours.contains(&newest)).then_some(newest)
 }
 
-/// Passes frames on until either side ends the connection.
+/// Forwards frames until either side closes the connection.
 pub(super) async fn receive(mut frames: Streaming<v1::RaftFrame>, incoming: FrameSink) {
     loop {
         match frames.message().await {
@@ -118,7 +119,7 @@ pub(super) async fn receive(mut frames: Streaming<v1::RaftFrame>, incoming: Fram
                 }
             }
             Ok(None) => return,
-            Err(status) => return tracing::debug!(%status, "a peer's stream broke"),
+            Err(status) => return tracing::debug!(%status, "Raft stream from a peer failed"),
         }
     }
 }
@@ -128,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nodes_speak_the_newest_version_that_both_know() {
+    fn nodes_use_the_newest_version_that_both_support() {
         for (theirs, ours, common) in [
             ((0, 1), 1..=1, Some(1)),
             ((1, 2), 1..=1, Some(1)),

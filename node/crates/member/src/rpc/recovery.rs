@@ -28,7 +28,8 @@ impl v1::recovery_server::Recovery for Service {
         self.guard.node(&request)?;
         let directory = self.directory.clone();
         let neighbours = self.neighbours.clone();
-        // Runs to the end even if the caller has gone: an operation that stops halfway would help no one.
+        // Runs in its own task so that it completes even if the caller disconnects; a half-finished recovery is
+        // useless.
         let going =
             crate::task::spawn(async move { directory.go_on_alone(&neighbours, request.into_inner()).await });
         let index = going.await.map_err(|_| Status::unavailable("the node is stopping"))?.map_err(status)?;

@@ -1,7 +1,7 @@
 //! The role of a client, derived from its certificate.
 //!
-//! A certificate is for [`NODE_NAME`] or [`EDGE_NAME`], and the cluster's own CA has signed it, which was checked when
-//! the connection was made. A certificate for neither name allows nothing.
+//! A certificate is issued for [`NODE_NAME`] or [`EDGE_NAME`] and signed by the cluster's own CA, which the TLS
+//! handshake has verified. A certificate for neither name grants no access.
 
 use banyan_client::{EDGE_NAME, NODE_NAME};
 use tokio_rustls::rustls::{
@@ -26,7 +26,7 @@ pub(super) struct Guard {
 }
 
 impl Guard {
-    /// Refuses clients that are neither a node nor an edge.
+    /// Rejects clients that are neither a node nor an edge.
     pub(super) fn role<T>(self, request: &Request<T>) -> Result<Role, Status> {
         if !self.secure {
             return Ok(Role::Node);
@@ -34,14 +34,14 @@ impl Guard {
         let certificates = request.peer_certs();
         let leaf = certificates.as_ref().and_then(|chain| chain.first());
         leaf.and_then(role_of)
-            .ok_or_else(|| Status::permission_denied("the certificate is neither a node's nor an edge's"))
+            .ok_or_else(|| Status::permission_denied("the client certificate is neither a node nor an edge certificate"))
     }
 
-    /// Refuses clients that are not a node.
+    /// Rejects clients that are not a node.
     pub(super) fn node<T>(self, request: &Request<T>) -> Result<(), Status> {
         match self.role(request)? {
             Role::Node => Ok(()),
-            Role::Edge => Err(Status::permission_denied("only for nodes")),
+            Role::Edge => Err(Status::permission_denied("this operation requires a node certificate")),
         }
     }
 }
@@ -51,7 +51,7 @@ pub(super) fn role_of(certificate: &CertificateDer<'_>) -> Option<Role> {
     let is_for = |name: &'static str| {
         ServerName::try_from(name).is_ok_and(|name| verify_server_name(&parsed, &name).is_ok())
     };
-    // Check the edge's name first: a certificate for both names gets the lesser role.
+    // Check the edge's name first, so that a certificate for both names gets the less privileged role.
     if is_for(EDGE_NAME) {
         return Some(Role::Edge);
     }

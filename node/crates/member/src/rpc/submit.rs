@@ -12,9 +12,9 @@ use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tonic::{Request, Response, Status, Streaming};
 
-/// Maximum number of unanswered submissions on one stream; further ones wait in the stream's window.
+/// Maximum number of submissions in flight on one stream; further ones wait in the stream's flow-control window.
 const IN_FLIGHT_MAX: usize = 8_192;
-/// Maximum number of unanswered long polls on one stream; further ones count as submissions.
+/// Maximum number of long polls in flight on one stream; further ones count as submissions.
 const POLLS_MAX: usize = 16_384;
 /// Size in bytes at which a frame is full.
 const FRAME_BYTES: usize = 1 << 20;
@@ -25,7 +25,7 @@ pub(super) struct Service {
     pub(super) stopping: watch::Receiver<bool>,
 }
 
-/// An answer to be sent, and its slot among the submissions in flight.
+/// A response to be sent, and its permit among the submissions in flight.
 type OutgoingAnswer = (v1::Answer, OwnedSemaphorePermit);
 
 #[tonic::async_trait]
@@ -37,7 +37,7 @@ impl Submit for Service {
         request: Request<Streaming<v1::SubmitFrame>>,
     ) -> Result<Response<Self::StreamStream>, Status> {
         let internal = self.guard.role(&request)? == Role::Node;
-        // The channel has as many places as there are permits, so that sending an answer never waits.
+        // The channel's capacity equals the number of permits, so sending a response never blocks.
         let (answers, answered) = mpsc::channel(IN_FLIGHT_MAX + POLLS_MAX);
         crate::task::spawn(read(
             request.into_inner(),
@@ -50,7 +50,7 @@ impl Submit for Service {
     }
 }
 
-/// Passes submissions on until the stream ends or the node stops.
+/// Forwards submissions until the stream closes or the node stops.
 async fn read(
     mut frames: Streaming<v1::SubmitFrame>,
     desk: Desk,
@@ -70,7 +70,7 @@ async fn read(
         let frame = match frame {
             Ok(Some(frame)) => frame,
             Ok(None) => return,
-            Err(status) => return tracing::debug!(%status, "a submit stream broke"),
+            Err(status) => return tracing::debug!(%status, "submit stream failed"),
         };
         for submission in frame.submissions {
             let poll = is_poll(&submission).then(|| polls.clone().try_acquire_owned().ok()).flatten();
@@ -84,7 +84,7 @@ async fn read(
             let Ok(permit) = permit else { return };
             let answers = answers.clone();
             desk.submit(submission, internal, move |answer| {
-                // The peer may be gone: it repeats the request on another connection with the same id.
+                // The peer may have disconnected; it then retries on another connection with the same id.
                 let _ = answers.try_send((answer, permit));
             });
         }
@@ -105,11 +105,11 @@ fn is_poll(submission: &v1::Submission) -> bool {
     }
 }
 
-/// Packs answers into frames whenever the transport asks for one, so frames grow while it is busy.
+/// Batches responses into a frame whenever the transport polls for one, so frames grow while the transport is busy.
 fn frames(answered: mpsc::Receiver<OutgoingAnswer>) -> impl Stream<Item = v1::AnswerFrame> + Send + 'static {
     stream::unfold(answered, |mut answered| async move {
         let mut next = Some(answered.recv().await?);
-        // Yield once so that other tasks can add their answers: this cuts the number of frames to a third.
+        // Yield once so that other tasks can add their responses; this cuts the number of frames to a third.
         tokio::task::yield_now().await;
         let mut answers = Vec::new();
         let mut bytes = 0;

@@ -1,4 +1,4 @@
-//! Roles of clients, with certificates as an operator would make them.
+//! Client roles, tested with certificates like those that an operator would generate.
 
 #![allow(clippy::unwrap_used)]
 
@@ -18,7 +18,7 @@ fn a_certificate_names_its_role() {
         (&["banyan-node"][..], Some(Role::Node)),
         (&["banyan-edge"][..], Some(Role::Edge)),
         (&["node-0.example.com", "banyan-node"][..], Some(Role::Node)),
-        // The lesser of the two roles.
+        // The less privileged of the two roles.
         (&["banyan-node", "banyan-edge"][..], Some(Role::Edge)),
         (&["banyan-nodes", "node.banyan-node"][..], None),
     ] {

@@ -1,4 +1,4 @@
-//! Mutual TLS of the node's port. The files are watched, so a renewed certificate needs no restart.
+//! Mutual TLS for the node's gRPC port. The files are watched, so a renewed certificate needs no restart.
 
 use banyan_client::Tls;
 use banyan_net::tls::{ClientFiles, KeyFiles, ReloadingTls, TlsError};
@@ -16,7 +16,7 @@ const HANDSHAKES_MAX: usize = 256;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// Returns connections after their handshake: the cluster's CA has signed their certificates.
+/// Returns connections that have completed the handshake with a certificate signed by the cluster's CA.
 ///
 /// # Errors
 /// [`TlsError`] if the files are unusable.
@@ -67,10 +67,10 @@ async fn accept(listener: TcpListener, files: ReloadingTls, ready: mpsc::Sender<
         let ready = ready.clone();
         crate::task::spawn_in(&mut handshakes, async move {
             match timeout(HANDSHAKE_TIMEOUT, acceptor.accept(socket)).await {
-                // A stopping server takes no more connections.
+                // A stopping server accepts no more connections.
                 Ok(Ok(connection)) => drop(ready.send(connection).await),
                 Ok(Err(failure)) => tracing::debug!(%from, %failure, "TLS handshake failed"),
-                Err(_) => tracing::debug!(%from, "TLS handshake took too long"),
+                Err(_) => tracing::debug!(%from, "TLS handshake timed out"),
             }
             drop(permit);
         });

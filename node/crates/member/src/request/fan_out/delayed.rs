@@ -1,8 +1,8 @@
 //! Asynchronous writes to the members of a group, with a tolerated delay.
 //!
-//! The first attempt is an ordinary fan-out, which authorises the request and lists the members. Later attempts repeat the
-//! request only for the members that timed out or were unavailable, until all have responded or the delay is over. Each
-//! member's part keeps its request id, so a repetition is not applied twice.
+//! The first attempt is an ordinary fan-out, which authorizes the request and lists the members. Later attempts retry
+//! only the members that timed out or were unavailable, until all have responded or the delay expires. Each subrequest
+//! keeps its request id, so a retry is not applied twice.
 //!
 //! The statuses are kept in memory between attempts. A new leader starts again with the first attempt; that is safe while
 //! the reply tables remember the ids, and later only for updates of a device's parameters, which are idempotent.
@@ -24,10 +24,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Statuses after which a repetition may have another outcome.
+/// Statuses after which a retry may have a different outcome.
 const TRANSIENT: [StatusCode; 3] =
     [StatusCode::RequestTimeout, StatusCode::ServiceUnavailable, StatusCode::GatewayTimeout];
-/// Timeout for one member. A change for a device stays queued after it, and a later attempt collects the outcome.
+/// Timeout for one member. A change for a device stays queued after the timeout, and a later attempt collects the
+/// outcome.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Concurrent requests of one attempt. The largest group must be covered before the queued changes expire.
 const CONCURRENCY: usize = 500;
@@ -43,12 +44,12 @@ pub(in crate::request) struct UnfinishedFanOuts(Mutex<HashMap<(u64, u64), Unfini
 struct Unfinished {
     /// The `status` fields of the response.
     statuses: Vec<(&'static str, Value)>,
-    /// Position and address of each member without a final status, the longest untried first.
+    /// Position and address of each member without a final status, least recently tried first.
     pending: VecDeque<(usize, String)>,
     attempted_at: Instant,
 }
 
-/// Returns true for a request that this module executes. The others change the group, or differ between its members.
+/// Returns true for a request that this module executes. Other fan-outs change the group or differ between members.
 pub(in crate::request) fn is_delayed_fan_out(request: &RequestPrimitive) -> bool {
     let Some((_, suffix)) = split(&request.target) else { return false };
     let is_uniform = !suffix.iter().any(|segment| segment == "subscriptions" || segment == "membersContent");
@@ -60,7 +61,7 @@ pub(in crate::request) fn is_delayed_fan_out(request: &RequestPrimitive) -> bool
     request.trpdt.is_some() && request.onem2m.is_none() && is_uniform && is_write
 }
 
-/// Replaces the tolerated delay of a request that is accepted now by the time of its last repetition.
+/// Replaces the tolerated delay of a newly accepted request with the time of its last retry.
 pub(in crate::request) fn fix_deadline(request: &mut RequestPrimitive, now: Timestamp) {
     let Some(trpdt) = request.trpdt.filter(|_| is_delayed_fan_out(request)) else { return };
     let suffix = split(&request.target).map(|(_, suffix)| suffix).unwrap_or_default();
@@ -97,7 +98,7 @@ impl Desk {
     /// Makes the next attempt.
     ///
     /// # Errors
-    /// Members are still pending, or the outcome is unknown: repeat the call later.
+    /// Members are still pending, or the outcome is unknown: retry later.
     pub(in crate::request) async fn continue_fan_out(
         &self,
         id: RequestId,
@@ -131,7 +132,7 @@ impl Desk {
         Err(ResponsePrimitive { info, ..ResponsePrimitive::status(StatusCode::RequestTimeout) })
     }
 
-    /// Repeats the request for as many pending members as the deadline allows.
+    /// Retries the request for as many pending members as the deadline allows.
     async fn repeat_pending(
         &self,
         fan_out: &mut Unfinished,

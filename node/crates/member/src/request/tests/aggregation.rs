@@ -54,7 +54,7 @@ async fn members_are_subscribed_to_with_the_group_as_their_contact() {
         assert_eq!(one.text("contact"), Some(door.as_str()));
         assert_eq!((one.get("aggregateURI"), one.get("delayTolerance")), (None, None));
     }
-    let Body::Representation(far) = &other.asked()[0].1.body else { panic!("nothing asked") };
+    let Body::Representation(far) = &other.asked()[0].1.body else { panic!("no subscription was sent") };
     assert_eq!(far.text("contact"), Some(door.as_str()));
 
     let own = stored(&node, &aggregation.to_string()).await;
@@ -62,21 +62,21 @@ async fn members_are_subscribed_to_with_the_group_as_their_contact() {
     assert_eq!(own.text("aggregateURI"), Some("http://na.example.org/aggregate"));
     assert_eq!(own.datetime("delayTolerance"), Some(Timestamp(4_000_000_000_000)));
 
-    // Repeated at a leader that has no memory of the first request.
+    // Retry at a leader that has no record of the first request.
     node.desk.inner.fan_outs.forget_all();
     let again = response(node.send(&create, id, DEADLINE_MS).await.unwrap());
     assert_eq!(parts(&again), parts(&answer));
-    assert_eq!(aggregations(&node), all, "it is begun once");
+    assert_eq!(aggregations(&node), all, "the aggregation is created once");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_members_notify_waits_in_the_group_and_a_repetition_adds_nothing() {
+async fn member_notifications_are_queued_in_the_group_and_deduplicated() {
     let (node, _) = group_of(None).await;
     node.ask(&subscribe(&[("id", "s")])).await;
     let aggregation = aggregations(&node).remove(0);
     let door = format!("/m2m{aggregation}/collect");
     let one = stored(&node, "/containers/a/contentInstances/subscriptions/s").await;
-    assert_eq!(one.text("contact"), Some(door.as_str()), "without an address for others by its path");
+    assert_eq!(one.text("contact"), Some(door.as_str()), "without a public URI, the contact is a path");
 
     let shard = node.shard_of("/groups/g");
     let notify = banyan_codec::notify_body(
@@ -99,7 +99,7 @@ async fn what_members_notify_waits_in_the_group_and_a_repetition_adds_nothing() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_aggregation_is_changed_and_ends_with_its_subscriptions() {
+async fn an_aggregation_is_updated_and_deleted_with_its_subscriptions() {
     let (node, _) = group_of(None).await;
     node.ask(&subscribe(&[])).await;
     let aggregation = aggregations(&node).remove(0);
@@ -127,7 +127,7 @@ async fn an_aggregation_is_changed_and_ends_with_its_subscriptions() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_no_member_takes_leaves_no_aggregation() {
+async fn a_subscription_that_no_member_accepts_leaves_no_aggregation() {
     let (node, _) = node_with(|shards, _| shards.policy.aggregations_per_group_max = 1).await;
     node.create_container("a").await;
     created_group(&node, "g", &["/m2m/containers/a"]).await;

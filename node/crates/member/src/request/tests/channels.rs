@@ -1,4 +1,4 @@
-//! Channels: sending to the contact, polling, and the answers to waiting polls.
+//! Channels: sending to the contact, polling, and the responses to waiting polls.
 
 use super::*;
 use banyan_model::channel;
@@ -46,7 +46,7 @@ impl Node {
         let what = submission::What::Internal(v1::Internal { kind: Some(kind) });
         let shard = 1;
         let deadline_ms = DEADLINE_MS;
-        // Sent as by an edge.
+        // Sent as if by an edge.
         self.submit(v1::Submission { shard, deadline_ms, what: Some(what), ..Default::default() }, false)
     }
 
@@ -78,7 +78,7 @@ async fn came(poll: oneshot::Receiver<What>) -> What {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_poll_that_waits_gets_what_comes_and_the_next_one_what_follows() {
+async fn waiting_polls_receive_messages_in_order() {
     let node = node_with_a_channel(|_, _| {}).await;
     let poll = node.poll(PATIENCE);
     assert_eq!(node.notify("one").await, StatusCode::Ok);
@@ -88,14 +88,14 @@ async fn a_poll_that_waits_gets_what_comes_and_the_next_one_what_follows() {
     let waiting = node.poll(PATIENCE);
     node.confirm(sequence).await;
     let (second, sequence) = message(came(waiting).await);
-    assert_eq!(second, "two", "released by the confirmation, long before it would come back");
+    assert_eq!(second, "two", "released by the confirmation, long before redelivery");
     node.confirm(sequence).await;
     let nothing = response(came(node.poll(Duration::from_millis(30))).await);
     assert_eq!(nothing.status, StatusCode::RequestTimeout);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_not_confirmed_goes_to_the_next_poll_after_a_while_and_not_before() {
+async fn an_unconfirmed_message_is_redelivered_only_after_a_delay() {
     let redelivery = Duration::from_millis(300);
     let node = node_with_a_channel(|_, desk| desk.poll_redelivery = redelivery).await;
     let began = Instant::now();
@@ -103,11 +103,11 @@ async fn what_was_not_confirmed_goes_to_the_next_poll_after_a_while_and_not_befo
     let (_, sequence) = message(came(node.poll(PATIENCE)).await);
     let again = message(came(node.poll(PATIENCE)).await);
     assert_eq!(again, ("one".to_owned(), sequence));
-    assert!(began.elapsed() >= redelivery, "not to two at once");
+    assert!(began.elapsed() >= redelivery, "not delivered to two polls concurrently");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_end_of_a_channel_releases_whoever_waits_there() {
+async fn deleting_a_channel_releases_its_waiting_polls() {
     let node = node_with_a_channel(|_, _| {}).await;
     let poll = node.poll(PATIENCE);
     let delete = as_application(request(Method::Delete, CHANNEL, Body::None));
@@ -117,7 +117,7 @@ async fn the_end_of_a_channel_releases_whoever_waits_there() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_end_of_a_leadership_sends_whoever_waits_elsewhere() {
+async fn losing_leadership_redirects_waiting_polls() {
     let node = node_with_a_channel(|_, _| {}).await;
     let shard = node.shard_of(CHANNEL);
     let poll = node.poll(PATIENCE);
@@ -126,16 +126,16 @@ async fn the_end_of_a_leadership_sends_whoever_waits_elsewhere() {
     let answer = came(poll).await;
     assert!(matches!(answer, What::NotLeader(_)), "{answer:?}");
     let late = shard.wait_at(&path_of(CHANNEL), 1).unwrap();
-    assert!(late.is_released(), "a poll that found the shard before its end does not wait after it");
+    assert!(late.is_released(), "a poll does not wait on a stopped shard");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn polls_have_bounds_of_their_own() {
+async fn polls_have_their_own_limits() {
     let node = node_with_a_channel(|_, desk| {
         (desk.polls_per_channel_max, desk.polls_max, desk.requests_max) = (2, 4, 8);
     })
     .await;
-    // Any of the three may be the refused one.
+    // Any of the three may be the rejected one.
     let polls = [(); 3].map(|()| Box::pin(came(node.poll(PATIENCE))));
     let (refused, _, waiting) = select_all(polls).await;
     let refused = response(refused);
@@ -145,7 +145,7 @@ async fn polls_have_bounds_of_their_own() {
         node.create_container(&format!("c{n}")).await;
     }
     for poll in waiting {
-        assert!(poll.now_or_never().is_none(), "the other two wait, and what they wait with is no request's");
+        assert!(poll.now_or_never().is_none(), "the other two wait, without using request capacity");
     }
 }
 
@@ -189,7 +189,7 @@ async fn a_node_notifies_a_channel_by_its_address() {
     let (_, sequence) = message_of(came(node.poll(PATIENCE)).await);
     node.confirm(sequence).await;
     let nothing = response(came(node.poll(Duration::from_millis(30))).await);
-    assert_eq!(nothing.status, StatusCode::RequestTimeout, "a repetition is not a second notify");
+    assert_eq!(nothing.status, StatusCode::RequestTimeout, "a retry is not a second notification");
 }
 
 fn message_of(what: What) -> (Struct, u64) {
@@ -259,7 +259,7 @@ impl Node {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_request_goes_to_the_poller_and_its_answer_to_who_asked() {
+async fn a_request_goes_to_the_poller_and_its_response_to_the_issuer() {
     let node = node_with_a_polling_scl().await;
     let poll = node.poll_carrier(PATIENCE);
     let asked = node.through(CARRIER, "9001", new_id(), DEADLINE_MS);
@@ -269,7 +269,7 @@ async fn a_request_goes_to_the_poller_and_its_answer_to_who_asked() {
     let mut stranger = answer("9001", "STATUS_OK");
     stranger.requesting_entity = Entity("/m2m/applications/stranger".to_owned());
     assert_eq!(node.ask(&stranger).await.status, StatusCode::NotFound);
-    assert_eq!(node.ask(&answer("9002", "STATUS_OK")).await.status, StatusCode::NotFound, "nobody waits");
+    assert_eq!(node.ask(&answer("9002", "STATUS_OK")).await.status, StatusCode::NotFound, "no pending request");
     let mut unnamed = answer("", "STATUS_OK");
     unnamed.correlation = None;
     let refused = node.ask(&unnamed).await;
@@ -280,25 +280,25 @@ async fn a_request_goes_to_the_poller_and_its_answer_to_who_asked() {
     let response = response(came(asked).await);
     let Body::Message(answered) = response.body else { panic!("{response:?}") };
     assert_eq!(answered.get("statusCode"), Some(&Value::Text("STATUS_CONFLICT".to_owned())));
-    assert_eq!(node.ask(&answer("9001", "STATUS_OK")).await.status, StatusCode::NotFound, "answered once");
+    assert_eq!(node.ask(&answer("9001", "STATUS_OK")).await.status, StatusCode::NotFound, "only one response");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_request_that_is_sent_again_waits_in_the_channel_once() {
+async fn a_retried_request_is_queued_in_the_channel_once() {
     let node = node_with_a_polling_scl().await;
     let id = new_id();
     let first = node.through(CARRIER, "9001", id, DEADLINE_MS);
     until("the request is in the channel", || node.queued() == 1).await;
     // As after a change of leader: the first request gets no response.
     let second = node.through(CARRIER, "9001", id, DEADLINE_MS);
-    assert!(matches!(came(first).await, What::NotLeader(_)), "the latest waits");
+    assert!(matches!(came(first).await, What::NotLeader(_)), "the retry replaces the first request");
     assert_eq!(node.queued(), 1);
     assert_eq!(node.ask(&answer("9001", "STATUS_OK")).await.status, StatusCode::Ok);
     assert_eq!(response(came(second).await).status, StatusCode::Ok);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_asks_by_a_channel_is_told_when_nobody_answers_and_when_it_is_gone() {
+async fn a_request_through_a_channel_fails_on_a_timeout_or_a_missing_channel() {
     let node = node_with_a_polling_scl().await;
     let silent = response(came(node.through(CARRIER, "9001", new_id(), 400)).await);
     assert_eq!(silent.status, StatusCode::GatewayTimeout, "{}", silent.info);
@@ -308,7 +308,7 @@ async fn who_asks_by_a_channel_is_told_when_nobody_answers_and_when_it_is_gone()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nobody_but_the_scl_sends_requests_into_a_channel() {
+async fn only_the_scl_sends_requests_into_a_channel() {
     let node = node_with_a_polling_scl().await;
     let forged = Body::Message(request_notify("http://gw.example.org/m2m/containers/c"));
     for (channel, entity) in [(CARRIER, "/m2m/applications/anybody"), (CARRIER, "/m2m/scls/gw")] {
@@ -320,7 +320,7 @@ async fn nobody_but_the_scl_sends_requests_into_a_channel() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_channel_takes_the_answer_to_an_asynchronous_request() {
+async fn a_channel_accepts_the_response_to_an_asynchronous_request() {
     let node = node_with_a_channel(|_, _| {}).await;
     let fields = vec![("statusCode", Value::Text("STATUS_OK".to_owned()))];
     let answer = Struct { name: "ResponseNotify", fields };
@@ -331,7 +331,7 @@ async fn a_channel_takes_the_answer_to_an_asynchronous_request() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_shard_of_an_scl_alone_knows_the_way_to_it_by_its_id() {
+async fn only_the_shard_of_an_scl_has_a_route_to_it() {
     let node = Node::leading(4, |_, _| {}).await;
     node.register("gw", "http://gw.example.com/m2m").await;
     for uri in ["/gw/applications/lamp", "http://gw.example.com/m2m/applications/lamp"] {
@@ -345,7 +345,7 @@ async fn the_shard_of_an_scl_alone_knows_the_way_to_it_by_its_id() {
         assert!(shard.owns(&path_of("/scls/gw").subtree()));
         assert_eq!(route.next.as_ref().unwrap().uri, "http://gw.example.com/m2m/applications/lamp");
     }
-    // Requests for an unknown SCL go to the configured one, and only its shard says so.
+    // Requests for an unknown SCL go to the configured SCL, and only that SCL's shard returns the route.
     let by_the_way = |shard: &ShardHandle| shard.route("/other/applications", Some("gw")).unwrap().is_some();
     assert_eq!(node.shards.all().iter().filter(|shard| by_the_way(shard)).count(), 1);
 }

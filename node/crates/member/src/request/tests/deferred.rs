@@ -1,4 +1,5 @@
-//! Asynchronous requests: stored before anything is checked, carried out once, and answered again if repeated.
+//! Asynchronous requests: stored before anything is checked and executed once; a repeated request gets the stored
+//! response.
 
 use super::*;
 use banyan_model::{deferred, outbox::Message, primitive::Correlation};
@@ -9,7 +10,7 @@ fn later(mut request: RequestPrimitive, id: &str) -> RequestPrimitive {
 }
 
 impl Node {
-    /// Does the courier's work for the request at `id`, which the SCL itself sent: carries it out and returns the
+    /// Does the dispatcher's work for the SCL's own request with correlationID `id`: executes it and returns the
     /// outcome.
     async fn carry_out(&self, id: &str) -> ResponsePrimitive {
         let place = deferred::place(&Entity("/m2m".to_owned()), id);
@@ -21,10 +22,10 @@ impl Node {
         let known = shard.deferred(&place).unwrap().unwrap();
         let as_id = deferred::request_id(shard.id(), &known);
         let deadline = Instant::now() + Duration::from_secs(10);
-        // Repeated by another leader without memory of the first.
+        // The second call simulates a new leader that has no record of the first.
         let first = self.desk.carry_out(as_id, request.clone(), deadline).await.unwrap();
         let second = self.desk.carry_out(as_id, request, deadline).await.unwrap();
-        assert_eq!(first, second, "carried out once");
+        assert_eq!(first, second, "executed once");
         let answer = convert::response_to_bytes(&first);
         let answered = Operation::Answered { place, sequence: entry.sequence, answer };
         assert_eq!(shard.operate(answered).await.unwrap().status, StatusCode::Ok);
@@ -33,13 +34,13 @@ impl Node {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_request_is_accepted_carried_out_once_and_answered_to_a_repetition() {
+async fn a_request_is_accepted_and_executed_once_and_a_retry_gets_its_response() {
     let node = Node::leading(4, |_, _| {}).await;
     node.create_container("c").await;
     let create = later(create_instance("c", "one"), "9001");
     let accepted = node.ask(&create).await;
     assert_eq!((accepted.status, accepted.body), (StatusCode::Accepted, Body::None));
-    assert_eq!(node.ask(&create).await.status, StatusCode::Accepted, "while it is not answered");
+    assert_eq!(node.ask(&create).await.status, StatusCode::Accepted, "while the request is pending");
     let answer = node.carry_out("9001").await;
     assert_eq!(answer.status, StatusCode::Created, "{}", answer.info);
     assert_eq!(node.ask(&create).await, answer);
@@ -59,7 +60,7 @@ async fn a_child_of_a_root_collection_without_a_name_is_named_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whatever_is_wrong_with_it_is_its_later_answer() {
+async fn an_error_is_reported_in_the_later_response() {
     let node = Node::leading(2, |_, _| {}).await;
     let mut missing = later(retrieve("/containers/missing"), "9001");
     missing.requesting_entity = Entity("/m2m".to_owned());
@@ -74,11 +75,11 @@ async fn whatever_is_wrong_with_it_is_its_later_answer() {
 
     let mut stranger = missing;
     stranger.requesting_entity = Entity("/m2m/applications/stranger".to_owned());
-    assert_eq!(node.ask(&stranger).await.status, StatusCode::Accepted, "another one's is another request");
+    assert_eq!(node.ask(&stranger).await.status, StatusCode::Accepted, "correlationIDs are scoped by entity");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn more_than_may_be_kept_is_refused_with_a_time_to_come_again() {
+async fn a_request_beyond_the_storage_limit_is_rejected_with_retry_after() {
     let node = Node::leading(1, |_, desk| desk.async_limits.entity.entries_max = 1).await;
     assert_eq!(node.ask(&later(retrieve("/containers/a"), "1")).await.status, StatusCode::Accepted);
     let full = node.ask(&later(retrieve("/containers/b"), "2")).await;

@@ -1,4 +1,4 @@
-//! Fan-out through a group, as clients of the front desk see it.
+//! Group fan-out, as the router's clients see it.
 
 use super::*;
 use crate::request::{Exchange, OutboundClient};
@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 
 const STRANGER: &str = "/m2m/applications/stranger";
 
-/// Another SCL: `gone` is unreachable; all other requests are recorded and answered.
+/// A mock SCL that records all requests. `gone` is unreachable; all other addresses respond.
 #[derive(Default)]
 pub(super) struct OtherScl {
     asked: Mutex<Vec<(String, RequestPrimitive)>>,
@@ -85,7 +85,7 @@ fn members(group: &Representation) -> Vec<&str> {
     }
 }
 
-/// Returns member, status and final resource of every part of an aggregated response.
+/// Returns the member, status and final resource of every entry in an aggregated response.
 pub(super) fn parts(answer: &ResponsePrimitive) -> Vec<(String, String, String)> {
     assert_eq!(answer.status, StatusCode::Ok, "{}", answer.info);
     let Body::Message(message) = &answer.body else { panic!("no message: {answer:?}") };
@@ -118,7 +118,7 @@ fn instance_for(target: &str) -> RequestPrimitive {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_what_the_issuer_may_not_see_it_learns_not_even_whether_it_is_there() {
+async fn the_member_check_does_not_reveal_whether_a_hidden_resource_exists() {
     let (node, _) = node().await;
     node.create_container("secret").await;
     let mut application = Representation::new(ResourceType::Application);
@@ -143,7 +143,7 @@ async fn of_what_the_issuer_may_not_see_it_learns_not_even_whether_it_is_there()
         assert_eq!(members(&group), [member], "{member_type}");
         assert_eq!(group.get("memberTypeValidated"), Some(&Value::Bool(false)), "{member} {member_type}");
     }
-    // In its own collections the entity learns the truth.
+    // In the entity's own collections, missing members are detected.
     let own = [STRANGER, "/m2m/applications/stranger/containers/none"];
     assert_eq!(members(&created(STRANGER, "own", "MIXED", &own).await), [STRANGER]);
     assert_eq!(
@@ -153,7 +153,7 @@ async fn of_what_the_issuer_may_not_see_it_learns_not_even_whether_it_is_there()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_member_is_asked_and_says_for_itself_how_it_went() {
+async fn every_member_gets_the_request_and_reports_its_own_status() {
     let (node, other) = node().await;
     for name in ["a", "b"] {
         node.create_container(name).await;
@@ -200,7 +200,7 @@ async fn every_member_is_asked_and_says_for_itself_how_it_went() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_fan_out_that_is_sent_again_is_done_once_even_by_a_leader_that_knows_nothing_of_the_first() {
+async fn a_retried_fan_out_is_executed_once_even_by_a_new_leader() {
     let (node, other) = node().await;
     node.create_container("a").await;
     let far = "http://gw.example.org/other/containers/far";
@@ -214,17 +214,17 @@ async fn a_fan_out_that_is_sent_again_is_done_once_even_by_a_leader_that_knows_n
     let answers = [first.await.unwrap(), second.await.unwrap()];
     assert_eq!(answers[0], answers[1]);
     assert_eq!(node.send(&create, id, DEADLINE_MS).await.unwrap(), answers[0]);
-    assert_eq!(other.asked.lock().len(), 1, "another SCL is asked once by the same node");
-    assert_eq!(instances(&node, "a").await, 2, "by itself, and by the group within");
+    assert_eq!(other.asked.lock().len(), 1, "the same node contacts another SCL only once");
+    assert_eq!(instances(&node, "a").await, 2, "once directly, once through the nested group");
 
     node.desk.inner.fan_outs.forget_all();
     let again = response(node.send(&create, id, DEADLINE_MS).await.unwrap());
     assert_eq!(parts(&again), parts(&response(answers[0].clone())));
-    assert_eq!(instances(&node, "a").await, 2, "the members have done it");
+    assert_eq!(instances(&node, "a").await, 2, "the members deduplicate the retry");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn groups_within_groups_are_expanded_once_and_a_circle_ends() {
+async fn nested_groups_are_expanded_once_and_a_cycle_terminates() {
     let (node, _) = node().await;
     node.create_container("a").await;
     // Both groups are named before they have members, so that they can contain each other.
@@ -253,7 +253,7 @@ async fn groups_within_groups_are_expanded_once_and_a_circle_ends() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_does_not_answer_in_time_does_not_hold_the_others() {
+async fn a_member_that_times_out_does_not_block_the_others() {
     let (node, _) = node().await;
     node.create_container("a").await;
     let slow = "http://gw.example.org/other/slow";
@@ -270,7 +270,7 @@ async fn what_does_not_answer_in_time_does_not_hold_the_others() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn members_content_has_rights_of_its_own_and_each_member_too() {
+async fn members_content_and_each_member_are_authorized_separately() {
     let (node, _) = node().await;
     node.create_container("a").await;
     let mut right = access_right(&["READ", "CREATE"]);
@@ -290,13 +290,13 @@ async fn members_content_has_rights_of_its_own_and_each_member_too() {
     assert!(wrong.info.starts_with("membersContent: "), "{}", wrong.info);
     let mut stranger = instance_for("/groups/g/membersContent/applications");
     stranger.requesting_entity = Entity(STRANGER.to_owned());
-    assert_eq!(node.ask(&stranger).await.status, StatusCode::NotFound, "nothing is told to strangers");
+    assert_eq!(node.ask(&stranger).await.status, StatusCode::NotFound, "unauthorized clients learn nothing");
     assert_eq!(node.ask(&by_device(retrieve("/groups/g"))).await.status, StatusCode::NotFound);
     assert_eq!(node.ask(&retrieve("/groups/none/membersContent")).await.status, StatusCode::NotFound);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_deleted_through_a_group_is_no_member_any_more() {
+async fn a_member_deleted_through_a_group_is_removed_from_it() {
     let (node, _) = node().await;
     for name in ["a", "b"] {
         node.create_container(name).await;
@@ -321,7 +321,7 @@ async fn what_is_deleted_through_a_group_is_no_member_any_more() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_subscription_through_a_group_stands_at_every_member() {
+async fn a_subscription_through_a_group_is_created_at_every_member() {
     let (node, _) = node().await;
     for name in ["a", "b"] {
         node.create_container(name).await;
@@ -358,16 +358,16 @@ async fn the_members_of_a_group_are_checked_before_it_is_written() {
     assert!(other.asked.lock().iter().all(|(_, request)| request.requesting_entity.0 == "/m2m"));
 
     let kept = representation(create_group(&node, group("far", "CONTAINER", &[gone])).await);
-    assert_eq!(members(&kept), [gone], "who cannot be reached may well be there");
+    assert_eq!(members(&kept), [gone], "an unreachable member may still exist");
     assert_eq!(kept.get("memberTypeValidated"), Some(&Value::Bool(false)));
 
-    // Another SCL also answers NOT_FOUND to entities without rights.
+    // Another SCL also returns NOT_FOUND to unauthorized entities.
     let hidden = "http://gw.example.org/other/hidden";
     let kept = representation(create_group(&node, group("hidden", "CONTAINER", &[hidden, far])).await);
     assert_eq!(members(&kept), [hidden, far]);
     assert_eq!(kept.get("memberTypeValidated"), Some(&Value::Bool(false)));
 
-    // Members are queried in the name of the group's issuer.
+    // Members are queried on behalf of the issuer.
     node.ask(&create_right("w", "WRITE")).await;
     let mut open = group("open", "CONTAINER", &[]);
     open.set("accessRightID", Value::Text("/m2m/accessRights/w".to_owned()));
@@ -406,7 +406,7 @@ async fn the_members_of_a_group_are_checked_before_it_is_written() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_update_of_the_members_is_checked_too_and_may_end_the_group() {
+async fn an_update_of_the_members_is_checked_too_and_may_delete_the_group() {
     let (node, other) = node().await;
     for name in ["a", "b"] {
         node.create_container(name).await;
@@ -488,7 +488,7 @@ async fn an_update_of_the_members_is_checked_too_and_may_end_the_group() {
     }
     stranger.requesting_entity = Entity(STRANGER.to_owned());
     assert_eq!(node.ask(&stranger).await.status, StatusCode::NotFound);
-    assert!(other.asked.lock().is_empty(), "for a stranger nobody is asked");
+    assert!(other.asked.lock().is_empty(), "an unauthorized request triggers no queries");
 
     whole.set("members", Value::List(vec!["/m2m/containers/none".to_owned()]));
     let abandoned = node.ask(&update(&whole)).await;
@@ -496,7 +496,7 @@ async fn an_update_of_the_members_is_checked_too_and_may_end_the_group() {
     assert_eq!(node.ask(&retrieve("/groups/g")).await.status, StatusCode::NotFound);
 }
 
-/// Returns the right with this holder in place of the device.
+/// Returns an accessRight with this holder instead of the device.
 fn right_for(id: &str, holder: &str) -> Representation {
     let permission = struct_of(
         "PermissionType",
@@ -526,7 +526,7 @@ fn right_for(id: &str, holder: &str) -> Representation {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_of_a_group_that_holds_a_right_is_let_in_and_out_with_its_membership() {
+async fn a_permission_held_by_a_group_follows_its_membership() {
     let node = Node::leading(4, |_, desk| desk.rights_lease = Duration::from_millis(100)).await;
     let application = request(Method::Create, "/applications", {
         let mut application = Representation::new(ResourceType::Application);
@@ -555,11 +555,11 @@ async fn a_member_of_a_group_that_holds_a_right_is_let_in_and_out_with_its_membe
     tokio::time::sleep(Duration::from_millis(110)).await;
     for n in 0..4 {
         let hidden = node.ask(&by_device(retrieve(&format!("/containers/c{n}")))).await;
-        assert_eq!(hidden.status, StatusCode::NotFound, "the lease is over");
+        assert_eq!(hidden.status, StatusCode::NotFound, "the lease has expired");
     }
 }
 
-/// An SCL that stores an accessRight for us: `right` lets the device read, `gone` is unreachable.
+/// A mock SCL that hosts accessRights: `right` lets the device read, and `gone` is unreachable.
 struct Keeper {
     asked: Mutex<usize>,
 }
@@ -579,7 +579,7 @@ impl OutboundClient for Keeper {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_right_of_another_scl_is_asked_for_once_a_lease_and_opens_nothing_when_it_cannot_be_had() {
+async fn a_remote_access_right_is_fetched_once_per_lease_and_grants_nothing_if_unavailable() {
     let node = Node::leading(2, |_, _| {}).await;
     let keeper = Arc::new(Keeper { asked: Mutex::default() });
     node.desk.connect(keeper.clone());
@@ -595,10 +595,10 @@ async fn a_right_of_another_scl_is_asked_for_once_a_lease_and_opens_nothing_when
         assert_eq!(node.ask(&by_device(retrieve("/containers/right"))).await.status, StatusCode::Ok);
         assert_eq!(node.ask(&by_device(retrieve("/containers/gone"))).await.status, StatusCode::NotFound);
     }
-    assert_eq!(*keeper.asked.lock(), 2, "an answer, and that there is none, count for a lease");
+    assert_eq!(*keeper.asked.lock(), 2, "both a response and a failure are cached");
 }
 
-/// An SCL that stores the device's accessRight, until it gives another answer.
+/// An SCL that returns the device's accessRight, or `refusal` if that is set.
 #[derive(Default)]
 struct RestartingKeeper {
     refusal: Mutex<Option<Refusal>>,
@@ -618,7 +618,7 @@ impl OutboundClient for RestartingKeeper {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_subscription_outlives_the_restart_of_the_scl_that_keeps_its_right() {
+async fn a_subscription_outlives_the_restart_of_the_scl_that_hosts_its_access_right() {
     let lease = Duration::from_millis(50);
     let node = Node::leading(2, |_, desk| desk.rights_elsewhere_lease = lease).await;
     let keeper = Arc::new(RestartingKeeper::default());
@@ -643,7 +643,7 @@ async fn a_subscription_outlives_the_restart_of_the_scl_that_keeps_its_right() {
     };
     assert_eq!(answered(None).await, Some(true));
     assert_eq!(answered(Some(Refusal::new(StatusCode::GatewayTimeout, "no answer"))).await, None);
-    assert_eq!(answered(Some(Refusal::new(StatusCode::NotFound, ""))).await, None, "a proxy says so");
+    assert_eq!(answered(Some(Refusal::new(StatusCode::NotFound, ""))).await, None, "a proxy's NOT_FOUND");
     assert_eq!(answered(None).await, Some(true));
-    assert_eq!(answered(Some(Refusal::not_found())).await, Some(false), "the SCL itself says so");
+    assert_eq!(answered(Some(Refusal::not_found())).await, Some(false), "the SCL's own NOT_FOUND");
 }

@@ -1,4 +1,4 @@
-//! Notifies to containers of this SCL, sent as by the courier of another shard.
+//! Notifications to containers of this SCL, sent as if by another shard's dispatcher.
 
 use super::*;
 use banyan_codec::{Format, encode_representation, notify_body};
@@ -7,7 +7,7 @@ use banyan_proto::release::Release;
 
 const COPY: &str = "/containers/copy/contentInstances";
 
-/// Returns a notify with the whole content of a container.
+/// Returns a notification with the whole content of a container.
 async fn notify_of(node: &Node, container: &str, format: Format) -> RequestPrimitive {
     let whole = node.ask(&retrieve(&format!("/containers/{container}/contentInstances"))).await;
     let document = encode_representation(format, &representation(whole));
@@ -28,7 +28,7 @@ async fn kept(node: &Node) -> Vec<(String, Option<Timestamp>, Bytes)> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_container_that_is_notified_of_another_holds_what_that_holds() {
+async fn a_notified_container_mirrors_the_instances_of_the_source() {
     let node = Node::leading(2, |_, _| {}).await;
     for name in ["c", "copy"] {
         node.create_container(name).await;
@@ -60,9 +60,9 @@ async fn a_container_that_is_notified_of_another_holds_what_that_holds() {
     assert_eq!(kept(&node).await, copied);
 }
 
-/// The response is lost each time, as if the courier's node died: only the id shows that the request is the same.
+/// The response is lost each time, as if the dispatcher's node had crashed, so only the id identifies a retry.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_notify_whose_answer_was_lost_is_stored_once() {
+async fn a_notification_whose_response_was_lost_is_stored_once() {
     let node = Node::leading(1, |_, _| {}).await;
     node.create_container("copy").await;
     let bare = notify_body(Format::Xml, StatusCode::Ok, banyan_codec::NotifyContent::Nothing, "/m2m/s");
@@ -86,7 +86,7 @@ async fn a_notify_whose_answer_was_lost_is_stored_once() {
     assert_eq!(kept(&node).await.len(), 2);
 }
 
-/// Returns a notify with one instance that was created at 9,000 ms.
+/// Returns a notification with one instance that was created at 9,000 ms.
 fn forwarded(text: &'static str, search_strings: &[&str]) -> RequestPrimitive {
     let Body::Representation(mut instance) = create_instance("c", text).body else { panic!("no instance") };
     instance.set("creationTime", Value::Datetime(Timestamp(9_000)));
@@ -108,7 +108,7 @@ async fn forwarded_readings_keep_their_times() {
     assert_eq!(node.ask(&create_instance("copy", "0")).await.status, StatusCode::Created);
     for (text, search_strings, expected) in [
         ("1", &["kept", LABEL][..], 5_000),
-        // Senders that know no spans.
+        // Senders that do not support spans.
         ("2", &[], 9_000),
         (r#"{"time":"1969-12-31T23:59:59Z","v":3}"#, &[], -1_000),
         // Spans that do not match the content.

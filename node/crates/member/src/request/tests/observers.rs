@@ -1,4 +1,4 @@
-//! Observers: what they get, in which order, and from where they go on.
+//! Watches: which instances they deliver, in which order, and where they resume.
 
 use super::*;
 use banyan_model::readings::ReadingsRequest;
@@ -6,7 +6,7 @@ use banyan_proto::release::Feature;
 use futures_util::{FutureExt, StreamExt, stream::BoxStream};
 use std::collections::HashMap;
 
-/// The messages of one observer, as a client sees them.
+/// The messages of one watch, as a client sees them.
 struct Seen {
     arrivals: BoxStream<'static, v1::Arrivals>,
     contents: HashMap<String, Vec<String>>,
@@ -48,12 +48,12 @@ impl Node {
 }
 
 impl Seen {
-    /// Receives until everything was said to be complete, after this number of instances.
+    /// Receives until at least `count` instances have arrived and the watch reports that it has caught up.
     async fn receive(&mut self, count: usize) -> HashMap<String, Vec<String>> {
         loop {
             let message = tokio::time::timeout(PATIENCE, self.arrivals.next()).await;
             let v1::Arrivals { container, instances, complete_before_ms, not_leader, unreadable, .. } =
-                message.expect("in time").expect("the stream goes on");
+                message.expect("in time").expect("the stream is open");
             assert_eq!(not_leader, None);
             assert!(!unreadable);
             let container = container.map(Path::from).unwrap_or_default().to_string();
@@ -78,7 +78,7 @@ fn seen(expected: &[(&str, &[&str])]) -> HashMap<String, Vec<String>> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_observer_gets_what_is_new_in_its_containers() {
+async fn a_watch_delivers_the_new_instances_of_its_containers() {
     let node = Node::leading(1, |_, _| {}).await;
     for container in ["a", "b"] {
         node.create_container(container).await;
@@ -93,7 +93,7 @@ async fn an_observer_gets_what_is_new_in_its_containers() {
     assert_eq!(of_one.receive(2).await, seen(&[("a", &["1", "2"])]));
     assert_eq!(of_all.receive(3).await, seen(&[("a", &["1", "2"]), ("b", &["3"])]));
 
-    // Another edge goes on where this one was.
+    // Another edge resumes from this watch's position.
     let since = of_all.complete_before;
     drop(of_all);
     node.store("b", &["4"]).await;
@@ -103,11 +103,11 @@ async fn an_observer_gets_what_is_new_in_its_containers() {
     let got = next.receive(2).await;
     let newest = |container: &str| got[&format!("/containers/{container}")].last().cloned();
     assert_eq!((newest("b"), newest("c")), (Some("4".to_owned()), Some("5".to_owned())));
-    assert!(!got.contains_key("/containers/a"), "long complete: {got:?}");
+    assert!(!got.contains_key("/containers/a"), "already delivered: {got:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_observer_gets_a_backlog_whole_and_in_order() {
+async fn a_watch_delivers_a_whole_backlog_in_order() {
     let node = Node::leading(1, |_, _| {}).await;
     node.create_container("a").await;
     let numbers: Vec<&'static str> = (0..250).map(|n| &*n.to_string().leak()).collect();
@@ -119,16 +119,16 @@ async fn an_observer_gets_a_backlog_whole_and_in_order() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_observer_of_a_container_begins_with_the_last_instances_and_is_told_of_its_end() {
+async fn a_container_watch_starts_with_the_newest_instances_and_reports_deletion() {
     let node = Node::leading(1, |_, _| {}).await;
     node.create_container("a").await;
     node.store("a", &["1"]).await;
-    // Instances of one millisecond are returned together.
+    // Instances created in the same millisecond are returned together.
     tokio::time::sleep(Duration::from_millis(2)).await;
     node.store("a", &["2", "3"]).await;
     let mut observer = node.observe_from("/containers/a", None, 2, false).await;
     let first = observer.arrivals.next().await.unwrap();
-    assert!(first.complete_before_ms.is_some() && first.instances.is_empty(), "where the next leader begins");
+    assert!(first.complete_before_ms.is_some() && first.instances.is_empty(), "the position at which a new leader resumes");
     assert_eq!(observer.receive(2).await, seen(&[("a", &["2", "3"])]));
     let deleted = node
         .ask(&RequestPrimitive::new(Method::Delete, path_of("/containers/a"), Entity("/m2m".to_owned())))
@@ -164,7 +164,7 @@ async fn one_tenant_cannot_use_up_the_watches_of_a_node() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_observer_gets_only_what_it_may_read_and_ends_with_the_leadership() {
+async fn a_watch_requires_read_permission_and_closes_when_leadership_is_lost() {
     let node = Node::leading(1, |_, desk| desk.observers_max = 1).await;
     node.create_container("a").await;
     let request = v1::ObserveRequest {
@@ -187,7 +187,7 @@ async fn an_observer_gets_only_what_it_may_read_and_ends_with_the_leadership() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_subscriber_begins_with_the_newest_instance_if_it_is_retained() {
+async fn a_subscriber_starts_with_the_newest_instance_if_it_is_retained() {
     let node = Node::leading(1, |_, _| {}).await;
     let store = async |container: &str, content: &'static str, is_retained: bool| {
         let readings = Some(ReadingsRequest::Store { span: None, once: true, is_retained });
@@ -216,7 +216,7 @@ async fn a_subscriber_begins_with_the_newest_instance_if_it_is_retained() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_observer_says_how_far_it_is_while_new_instances_keep_coming() {
+async fn a_watch_reports_its_position_during_continuous_writes() {
     let node = Node::leading(1, |_, _| {}).await;
     for container in ["a", "b", "c"] {
         node.create_container(container).await;

@@ -1,4 +1,4 @@
-//! Readings: their address, what is stored once, and what the leader answers without its log.
+//! Readings: their address, deduplication, and the responses that the leader gives without a log entry.
 
 use super::*;
 use banyan_model::{
@@ -31,7 +31,7 @@ async fn leading() -> Node {
     node
 }
 
-/// Returns a request as MQTT makes it.
+/// Returns a request like those that the MQTT handler sends.
 fn message(span: Option<MeasuredSpan>, is_retained: bool) -> RequestPrimitive {
     let readings = Some(ReadingsRequest::Store { span, once: true, is_retained });
     RequestPrimitive { readings, ..create_instance("c", "1") }
@@ -57,7 +57,7 @@ async fn during_an_upgrade_a_request_that_needs_a_feature_is_rejected_with_the_r
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_shard_lets_writes_wait_until_its_log_has_the_features() {
+async fn a_new_shard_delays_writes_until_its_log_has_the_features() {
     let node = Node::leading(1, |_, _| {}).await;
     node.create_container("c").await;
     let features = Release::this().features;
@@ -81,7 +81,7 @@ async fn a_new_shard_lets_writes_wait_until_its_log_has_the_features() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_edge_that_does_not_know_readings_does_not_find_them() {
+async fn an_edge_that_does_not_support_readings_does_not_find_them() {
     let node = leading().await;
     for mut request in [store(0, "1"), read()] {
         request.readings = None;
@@ -90,7 +90,7 @@ async fn an_edge_that_does_not_know_readings_does_not_find_them() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_batch_is_a_repetition_only_until_one_of_its_readings_is_replaced() {
+async fn a_batch_is_a_duplicate_only_until_one_of_its_readings_is_replaced() {
     let node = leading().await;
     for (step, (text, expected)) in [
         (r#"{"a":1,"b":1}"#, StatusCode::Created),
@@ -112,7 +112,7 @@ async fn a_batch_is_a_repetition_only_until_one_of_its_readings_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_repetition_gets_the_first_address_without_an_entry_in_the_log() {
+async fn a_duplicate_gets_the_original_address_without_a_log_entry() {
     let node = leading().await;
     let first = node.ask(&store(100, "1")).await;
     assert_eq!(first.status, StatusCode::Created, "{}", first.info);
@@ -130,7 +130,7 @@ async fn a_repetition_gets_the_first_address_without_an_entry_in_the_log() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_same_readings_sent_twice_at_once_are_stored_once() {
+async fn the_same_readings_sent_concurrently_are_stored_once() {
     let node = leading().await;
     let answers =
         futures_util::future::join_all((0..8).map(|_| async { node.ask(&store(0, "1")).await })).await;
@@ -140,7 +140,7 @@ async fn the_same_readings_sent_twice_at_once_are_stored_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn readings_are_not_answered_later() {
+async fn readings_cannot_be_queried_asynchronously() {
     let node = leading().await;
     let correlation = Some(Correlation { id: "9001".to_owned(), contact: None });
     let answer = node.ask(&RequestPrimitive { correlation, ..read() }).await;
