@@ -1,7 +1,8 @@
-//! Managed devices, as far as the node itself is concerned: it wakes those for which a command waits, ends commands of silent
-//! ones, asks where they are, and drives campaigns (docs/device-management.md). Their sessions are at the edges.
+//! Node-side tasks for managed devices: waking devices that have pending commands, expiring the commands of
+//! unresponsive devices, querying device positions, and driving campaigns (docs/device-management.md). The edges hold
+//! the device sessions.
 //!
-//! Invariant: nothing is stored here. All state is in the tree, so the next leader of a shard continues.
+//! Invariant: this module stores nothing. All state is in the tree, so the next shard leader resumes the work.
 
 mod campaign;
 mod overdue;
@@ -21,7 +22,7 @@ pub(crate) struct Devices {
     pub(crate) shards: Shards,
     pub(crate) desk: Desk,
     pub(crate) edges: Edges,
-    /// Interval at which the location server is asked where a device is; zero: never.
+    /// Interval between location server queries for a device; zero disables them.
     pub(crate) positions: Duration,
 }
 
@@ -29,12 +30,12 @@ impl Devices {
     /// Runs until `stopping` becomes true.
     pub(crate) async fn run(self, stopping: watch::Receiver<bool>) {
         let serve = |shard| self.serve(shard, stopping.clone());
-        let on_panic = |panic| tracing::error!(%panic, "the work for managed devices failed");
+        let on_panic = |panic| tracing::error!(%panic, "device management task panicked");
         let each = self.shards.run_each(stopping.clone(), serve, on_panic);
         tokio::join!(each, campaign::run(self.shards.clone(), self.desk.clone(), stopping.clone()));
     }
 
-    /// Works for the devices of one shard until this node gives its replica up.
+    /// Runs the device tasks of one shard until this node releases its replica.
     fn serve(
         &self,
         shard: ShardHandle,

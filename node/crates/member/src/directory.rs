@@ -1,12 +1,12 @@
-//! The directory: the members of the cluster, the slots and replicas of each shard, and the names of the SCL.
+//! Cluster metadata: the members, the slots and replicas of each shard, and the SCL's names.
 //!
-//! It is Raft group 0. The founders are its voters and all other nodes are learners, so every node can read it locally:
-//! [`Directory::views`] holds the newest state and reports every change. [`Directory::run`] founds or joins the
-//! cluster, starts group 0, keeps this node's own entry up to date and starts the replicas that the map assigns to this
-//! node.
+//! The metadata group is Raft group 0. The initial members are its voters and all other nodes are learners, so every
+//! node can read the metadata locally: [`Directory::views`] holds the newest state and reports every change.
+//! [`Directory::run`] initializes or joins the cluster, starts group 0, keeps this node's own entry up to date, and
+//! starts the replicas that the map assigns to this node.
 //!
-//! A cluster is founded once. A node that has a cluster never founds another; founders with different lists or settings
-//! refuse each other; a founder that lost its data is a new node and has to join.
+//! A cluster is initialized only once. A node that belongs to a cluster never initializes another; initial members with
+//! different lists or settings reject each other; an initial member that lost its data is a new node and has to join.
 //!
 //! Invariants: the state changes only through entries of group 0; its epoch grows with every change; the shard map
 //! covers every slot exactly once.
@@ -72,51 +72,52 @@ fn names(nodes: impl IntoIterator<Item = NodeId>) -> String {
     nodes.into_iter().map(|node| node.to_string()).collect::<Vec<_>>().join(" ")
 }
 
-/// Raft group of the directory; shards count from 1.
+/// Raft group of the cluster metadata; shard numbers start at 1.
 pub const GROUP: u64 = 0;
-/// Raft group that keeps the keys of M2M nodes; it owns no slot.
+/// Raft group that stores the keys of M2M nodes; it owns no slot.
 pub const KEYS_GROUP: u64 = 1 << 32;
 
-/// Settings of the directory.
+/// Settings for cluster membership and metadata.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Config {
     /// `host:port` at which the other members and the edges reach this node's gRPC server.
     pub address: String,
     /// Failure zone of this node; free text, may be empty.
     pub zone: String,
-    /// Addresses of all founders; the same list, in any order, on every founder. Ignored once the node has a cluster.
-    /// Default empty.
+    /// Addresses of all initial members; each of them needs the same list, in any order. Ignored once the node belongs
+    /// to a cluster. Default empty.
     pub founders: Vec<String>,
-    /// Addresses of members of the cluster to join, or names that resolve to several. A founder founds a cluster only
-    /// if none exists there. Ignored unless the node has no cluster or has left it. Default empty.
+    /// Addresses of members of the cluster to join, or names that resolve to several. An initial member initializes a
+    /// cluster only if it finds none there. Ignored unless the node has no cluster or has left it. Default empty.
     pub join: Vec<String>,
-    /// Folder, or `s3://bucket/prefix`, of a backup to found the cluster from; the same backup on every founder.
-    /// Ignored by other nodes. Default none: found an empty cluster.
+    /// Directory, or `s3://bucket/prefix`, of a backup from which to initialize the cluster; the same backup on every
+    /// initial member. Ignored by other nodes. Default none: initialize an empty cluster.
     pub restore: Option<PathBuf>,
-    /// Settings for founding a cluster; the same on every founder.
+    /// Settings for initializing a cluster; the same on every initial member.
     pub founding: FoundingSettings,
-    /// Settings for the placement of shards.
+    /// Shard placement settings.
     pub placement: Placement,
 }
 
-/// Placement of shards; the same on every node.
+/// Shard placement settings; the same on every node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Placement {
-    /// Time that the first replica of a shard must have been up before it becomes the leader again. Zero: never
-    /// automatically. Default 10 s.
+    /// Time that a shard's first replica must have been up before leadership returns to it. Zero disables the automatic
+    /// return. Default 10 s.
     pub leader_return: Duration,
-    /// Time that a member may be gone before its replicas are rebuilt on other nodes. Default 10 min.
+    /// Time that a member may be unreachable before its replicas are rebuilt on other nodes. Default 10 min.
     pub node_gone_after: Duration,
-    /// Maximum number of replicas that a node receives at once, and of those that it sends. Default 8.
+    /// Maximum number of replicas that a node receives concurrently, and the same for sending. Default 8.
     pub moves_per_node_max: usize,
-    /// Maximum number of shards that move at once, in the whole cluster. Default 1,000,000: only the nodes limit them.
+    /// Maximum number of concurrent shard moves in the whole cluster. Default 1,000,000, so that only the per-node
+    /// limit applies.
     pub moves_max: usize,
-    /// Size in octets above which a shard is split. Zero: never. Default 8 GiB.
+    /// Size in bytes above which a shard is split. Zero: never. Default 8 GiB.
     pub split_above_bytes: u64,
     /// Writes per second, sustained for a minute, above which a shard is split. Zero: never. Default 0.
     pub split_above_writes: u64,
-    /// Time that every member must have known a feature before the cluster uses it; after that, a release without it
-    /// cannot return. Zero: only when an operator enables it. Default 10 min.
+    /// Time that every member must have supported a feature before the cluster enables it; after that, a release
+    /// without the feature cannot rejoin. Zero: only an operator enables features. Default 10 min.
     pub features_after: Duration,
 }
 
@@ -134,12 +135,12 @@ impl Default for Placement {
     }
 }
 
-/// Settings with which a cluster is founded.
+/// Settings with which a cluster is initialized.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FoundingSettings {
     /// Initial number of shards; splits add more. Default 16.
     pub shards: u64,
-    /// Replicas of each shard; limited by the number of founders. Default 3.
+    /// Number of replicas per shard; limited by the number of initial members. Default 3.
     pub replication_factor: u32,
     /// SCL-ID. Default `nscl`.
     pub scl_id: String,
@@ -161,7 +162,7 @@ impl Default for FoundingSettings {
     }
 }
 
-/// Client for the directories of other nodes; the `rpc` module implements it.
+/// Client for the membership RPCs of other nodes; the `rpc` module implements it.
 pub trait Neighbours: Send + Sync + 'static {
     /// Sends this node's information to the node at `address`, and returns that node's information.
     fn identify(
@@ -183,21 +184,21 @@ pub trait Neighbours: Send + Sync + 'static {
         address: &str,
     ) -> impl Future<Output = Result<v1::ReplicasReply, NeighbourError>> + Send;
 
-    /// Returns the log positions of the groups on the node at `address`, and the members that it has given up.
+    /// Returns the log positions of the groups on the node at `address`, and the members that it has declared lost.
     fn survey(&self, address: &str) -> impl Future<Output = Result<v1::NodeSurvey, NeighbourError>> + Send;
 
-    /// Returns the directory's state as known to the node at `address`.
+    /// Returns the cluster metadata as known to the node at `address`.
     fn state(&self, address: &str)
     -> impl Future<Output = Result<v1::DirectoryState, NeighbourError>> + Send;
 
-    /// Asks the node at `address` whether a node has left its cluster in order.
+    /// Asks the node at `address` whether a node has left its cluster gracefully.
     fn emptied(
         &self,
         address: &str,
         question: v1::EmptiedQuestion,
     ) -> impl Future<Output = Result<v1::EmptiedAnswer, NeighbourError>> + Send;
 
-    /// Asks the node at `address`, which leads the directory, whether a node may stop. Default: it may.
+    /// Asks the metadata leader at `address` whether a node may stop. The default implementation returns true.
     fn may_stop(
         &self,
         _address: &str,
@@ -210,9 +211,9 @@ pub trait Neighbours: Send + Sync + 'static {
     fn resolve(&self, name: &str) -> impl Future<Output = Result<Vec<String>, NeighbourError>> + Send;
 }
 
-/// A neighbour did not answer.
+/// A request to another node failed.
 #[derive(Debug, thiserror::Error)]
-#[error("no answer from {address}: {why}")]
+#[error("no response from {address}: {why}")]
 pub struct NeighbourError {
     /// Address of the node.
     pub address: String,
@@ -229,15 +230,15 @@ pub trait Shards: Send + Sync + 'static {
         view: &View,
     ) -> impl Future<Output = Result<Group, Box<dyn Error + Send + Sync>>> + Send;
 
-    /// Loads the initial state of this node's replica of `shard`, or of the keys' group, from a backup file, and makes
-    /// it durable. Called before the replica starts, and again after a crash.
+    /// Loads the initial state of this node's replica of `shard`, or of the key group, from a backup file, and makes it
+    /// durable. Called before the replica starts, and again after a crash.
     fn load(
         &self,
         shard: &Shard,
         file: PathBuf,
     ) -> impl Future<Output = Result<(), Box<dyn Error + Send + Sync>>> + Send;
 
-    /// Starts this node's replica of the keys' group in the same way.
+    /// Starts this node's replica of the key group, as `start` does for a shard.
     fn start_keys(
         &self,
         keys: &Shard,
@@ -247,31 +248,32 @@ pub trait Shards: Send + Sync + 'static {
     /// releases them.
     fn is_awaited(&self, shard: &Shard) -> bool;
 
-    /// Changes whenever a replica of this node has released slots.
+    /// Returns a channel that changes whenever a replica on this node has released slots.
     fn parted(&self) -> watch::Receiver<u64>;
 
-    /// Has the replica of `shard` take a step of its split, and returns its progress.
+    /// Executes a split step on the replica of `shard`, and returns its progress.
     fn split(
         &self,
         shard: ShardId,
         step: SplitStep,
     ) -> impl Future<Output = Result<SplitProgress, Box<dyn Error + Send + Sync>>> + Send;
 
-    /// Has the replica of `shard` take a step of a merge. Default: it cannot.
+    /// Executes a merge step on the replica of `shard`. The default implementation returns an error.
     fn merge(
         &self,
         _shard: ShardId,
         _step: MergeStep,
     ) -> impl Future<Output = Result<(), Box<dyn Error + Send + Sync>>> + Send {
-        std::future::ready(Err("shards are not merged here".into()))
+        std::future::ready(Err("merging shards is not supported".into()))
     }
 
-    /// Returns how far this node's replica of `shard` is with merges. Default: there never was one.
+    /// Returns the merge progress of this node's replica of `shard`. The default implementation reports no merge.
     fn merge_progress(&self, _shard: ShardId) -> MergeProgress {
         MergeProgress::default()
     }
 
-    /// Returns the key ranges of the records of `shard` that are under none of its slots. Default: none.
+    /// Returns the key ranges of the records of `shard` that belong to no slot. The default implementation returns
+    /// none.
     fn own_records(&self, _shard: ShardId) -> Vec<KeyRange> {
         Vec::new()
     }
@@ -286,12 +288,12 @@ pub trait Shards: Send + Sync + 'static {
     /// recent ones.
     fn writes(&self, shard: ShardId) -> Option<v1::Halves>;
 
-    /// Stops this node's replica of `shard` or of the keys' group if it runs, so that it receives no more requests. Its
-    /// Raft group keeps running. Returns the key ranges of its records.
+    /// Stops this node's replica of `shard` or of the key group if it is running, so that it receives no more requests.
+    /// Its Raft group keeps running. Returns the key ranges of its records.
     fn stop(&self, shard: &Shard) -> impl Future<Output = Vec<KeyRange>> + Send;
 }
 
-/// Reason why the directory does not run. The node cannot serve without it.
+/// Reason why the metadata group cannot run. The node cannot serve without it.
 #[derive(Debug, thiserror::Error)]
 pub enum DirectoryError {
     /// The settings are invalid.
@@ -302,31 +304,31 @@ pub enum DirectoryError {
         /// The requirement.
         why: String,
     },
-    /// The cluster could not be founded or joined.
+    /// The cluster could not be initialized or joined.
     #[error(transparent)]
     Founding(#[from] FoundingError),
     /// The backup could not be restored.
     #[error(transparent)]
     Restore(#[from] RestoreError),
     /// Stored data could not be read.
-    #[error("the stored {what} cannot be read: {why}")]
+    #[error("cannot read the stored {what}: {why}")]
     Stored {
         /// The kind of data.
         what: &'static str,
         /// The cause.
         why: String,
     },
-    /// The cluster uses features that this release does not know.
+    /// The cluster uses features that this release does not support.
     #[error(transparent)]
     Outdated(#[from] OutdatedRelease),
     /// Storage failed.
     #[error("storage failed")]
     Storage(#[from] Fatal),
     /// Group 0 could not start.
-    #[error("the directory's group cannot start")]
+    #[error("cannot start the metadata group")]
     Start(#[from] StartError),
-    /// Group 0 or the group of a shard could not be founded.
-    #[error("group {group} cannot be founded")]
+    /// Group 0 or a shard's group could not be initialized.
+    #[error("cannot initialize group {group}")]
     Found {
         /// The group.
         group: u64,
@@ -335,7 +337,7 @@ pub enum DirectoryError {
         source: ChangeError,
     },
     /// The replica of a shard could not start.
-    #[error("the replica of shard {shard} cannot start")]
+    #[error("cannot start the replica of shard {shard}")]
     Shard {
         /// The shard.
         shard: u64,
@@ -344,14 +346,14 @@ pub enum DirectoryError {
         source: Box<dyn Error + Send + Sync>,
     },
     /// Group 0 has stopped on this node.
-    #[error("the directory's group has stopped")]
+    #[error("the metadata group has stopped")]
     Stopped,
-    /// Group 0 has stopped on this node and gave a reason.
-    #[error("the directory's group has stopped: {0}")]
+    /// Group 0 has stopped on this node for the given reason.
+    #[error("the metadata group has stopped: {0}")]
     Ended(String),
 }
 
-/// This node's part of the directory; cheap to clone.
+/// This node's handle to the cluster metadata; cheap to clone.
 #[derive(Clone)]
 pub struct Directory {
     inner: Arc<Inner>,
@@ -364,33 +366,33 @@ struct Inner {
     groups: Arc<Groups>,
     replica: Arc<MetaGroup>,
     restore: Restore,
-    /// Number of the cluster; 0 until it is founded or joined.
+    /// Cluster number; 0 until the cluster is initialized or joined.
     cluster: watch::Sender<u64>,
-    /// Members known from founding or joining; used until group 0 has a state.
+    /// Members known from initialization or joining; used until group 0 has a state.
     book: watch::Sender<BTreeMap<NodeId, String>>,
     peers: watch::Sender<BTreeMap<NodeId, String>>,
-    /// Members that an operator has declared lost for good on this node.
+    /// Members that an operator has declared permanently lost on this node.
     given_up: watch::Sender<BTreeSet<u64>>,
-    /// Held while an operator's recovery changes something.
+    /// Held during a recovery operation.
     recovering: tokio::sync::Mutex<()>,
     /// Held while the members of group 0 change; Raft allows one change at a time.
     changing_members: tokio::sync::Semaphore,
     /// True while this node should not lead because of its disk.
     unwell: AtomicBool,
-    /// Information on the shards that this node leads, which the directory's leader needs to split them.
+    /// Statistics on the shards that this node leads, which the metadata leader needs to split them.
     splits: Mutex<split::SplitCandidates>,
     /// Shards that are closed on this node's disk, each with the epoch that planned its merge.
     closed: Mutex<BTreeMap<ShardId, u64>>,
     /// See [`Directory::clock_offsets`].
     clocks: Mutex<ClockOffsets>,
     stops: Mutex<stops::Stops>,
-    /// Shards whose SCLs this node has entered into the index of links.
+    /// Shards whose SCLs this node has added to the link index.
     links_entered: Mutex<BTreeSet<ShardId>>,
     group: OnceLock<Group>,
 }
 
 impl Directory {
-    /// Reads the stored state. Nothing runs yet, but requests of other nodes can be answered.
+    /// Reads the stored state. Nothing runs yet, but requests from other nodes can be served.
     ///
     /// # Errors
     /// [`DirectoryError`].
@@ -430,7 +432,8 @@ impl Directory {
         Ok(Directory { inner: Arc::new(inner) })
     }
 
-    /// Founds or joins the cluster if this node has none, then runs the directory for as long as the future is polled.
+    /// Initializes or joins a cluster if this node has none, then runs the metadata group for as long as the future is
+    /// polled.
     ///
     /// # Errors
     /// [`DirectoryError`]: the node cannot serve.
@@ -474,23 +477,24 @@ impl Directory {
         }
     }
 
-    /// Returns the newest state and its changes; `None` until the cluster is founded and this node has received its
-    /// state.
+    /// Returns a channel with the newest state, which is `None` until the cluster is initialized and this node has
+    /// received its state.
     pub fn views(&self) -> watch::Receiver<Option<Arc<View>>> {
         self.inner.replica.views()
     }
 
-    /// Returns the change after a state, as it is sent. `None`: it is too old, or there is none yet.
+    /// Returns the change that follows `epoch`, in wire format, or `None` if the epoch is too old or has no successor
+    /// yet.
     pub(crate) fn change_after(&self, epoch: u64) -> Option<Arc<v1::DirectoryState>> {
         self.inner.replica.change_after(epoch)
     }
 
-    /// Returns the addresses of the other members, as far as they are known.
+    /// Returns the known addresses of the other members.
     pub fn peers(&self) -> watch::Receiver<BTreeMap<NodeId, String>> {
         self.inner.peers.subscribe()
     }
 
-    /// Returns the number of the cluster; 0 until it is founded or joined.
+    /// Returns the cluster number; 0 until the cluster is initialized or joined.
     pub fn cluster(&self) -> u64 {
         *self.inner.cluster.borrow()
     }
@@ -500,7 +504,7 @@ impl Directory {
         self.inner.node
     }
 
-    /// Records whether this node should not lead because of its disk; the directory's leader asks for it.
+    /// Records whether this node should not lead because of its disk. The metadata leader polls this flag.
     pub fn set_unwell(&self, unwell: bool) {
         self.inner.unwell.store(unwell, Ordering::Relaxed);
     }
@@ -510,7 +514,7 @@ impl Directory {
         self.views().borrow().as_ref().is_some_and(|view| view.knows(feature))
     }
 
-    /// Records that all SCLs of a shard are in the index of links; the directory's leader asks for it.
+    /// Records that all SCLs of a shard are in the link index. The metadata leader polls this state.
     pub(crate) fn links_entered(&self, shard: ShardId) {
         self.inner.links_entered.lock().insert(shard);
     }
@@ -521,7 +525,7 @@ impl Directory {
             || self.views().borrow().as_ref().is_some_and(|view| view.state.removed.contains(&node.0))
     }
 
-    /// Returns the information on this node that other nodes need.
+    /// Returns the information about this node that other nodes need.
     pub fn info(&self) -> v1::NodeInfo {
         let Inner { config, node, .. } = &*self.inner;
         v1::NodeInfo {
@@ -535,12 +539,12 @@ impl Directory {
         }
     }
 
-    /// Returns the directory's group once it runs on this node.
+    /// Returns the metadata group once it runs on this node.
     pub fn group(&self) -> Option<&Group> {
         self.inner.group.get()
     }
 
-    /// Keeps the list of peers in line with the directory.
+    /// Keeps the peer list in sync with the cluster metadata.
     async fn follow_peers(&self) -> Result<Infallible, DirectoryError> {
         let mut views = self.views();
         loop {
@@ -568,12 +572,12 @@ impl Inner {
 }
 
 impl Config {
-    /// Returns true if this node is one of the founders.
+    /// Returns true if this node is one of the initial members.
     fn founds(&self) -> bool {
         self.founders.contains(&self.address)
     }
 
-    /// Refuses settings that cannot work.
+    /// Rejects invalid settings.
     ///
     /// # Errors
     /// [`DirectoryError::Config`].
@@ -585,14 +589,14 @@ impl Config {
         if self.restore.is_some() && self.founders.is_empty() {
             return refuse(
                 "restore",
-                "a backup is restored by the founders of a new cluster: set founders, too",
+                "only the initial members of a new cluster can restore a backup: set `initial_members` too",
             );
         }
         if self.founding.shards == 0 || self.founding.shards > 4_096 {
-            return refuse("shards", "must be between 1 and 4096");
+            return refuse("shards", &format!("must be between 1 and 4096, not {}", self.founding.shards));
         }
         if self.founding.replication_factor == 0 || self.founding.replication_factor > 9 {
-            return refuse("replication_factor", "must be between 1 and 9");
+            return refuse("replication_factor", &format!("must be between 1 and 9, not {}", self.founding.replication_factor));
         }
         if self.placement.moves_per_node_max == 0 {
             return refuse("moves_per_node_max", "must not be 0");
@@ -601,7 +605,7 @@ impl Config {
             return refuse("moves_max", "must not be 0");
         }
         if !self.founding.scl_base.starts_with('/') || self.founding.scl_base.ends_with('/') {
-            return refuse("scl_base", "must begin with a slash and not end with one");
+            return refuse("scl_base", &format!("must start with a slash and not end with one, but is {:?}", self.founding.scl_base));
         }
         if self.founding.scl_id.is_empty() {
             return refuse("scl_id", "must not be empty");

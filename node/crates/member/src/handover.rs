@@ -1,9 +1,9 @@
-//! The hand-over port: a NAF that ran GBA, or an AAA server that ran EAP, posts the resulting root key (TS 102 690
+//! The key handover port: a NAF that ran GBA, or an AAA server that ran EAP, posts the resulting root key (TS 102 690
 //! clause 8.3, the access-network assisted procedures). A posted key is imported like a key from an operator.
 //!
-//! Only clients with a certificate of the configured CA are admitted, and each of them may hand over any key: use a
-//! separate CA. This module wipes a key after passing it to the keys' group; it cannot wipe copies in buffers of the
-//! HTTP, TLS and gRPC libraries.
+//! Only clients with a certificate from the configured CA are accepted, and each of them may hand over any key, so use
+//! a separate CA. This module wipes a key after passing it to the key group; it cannot wipe copies in the buffers of
+//! the HTTP, TLS and gRPC libraries.
 
 mod posted;
 
@@ -33,19 +33,19 @@ use zeroize::{Zeroize, Zeroizing};
 
 /// Path that keys are posted to.
 const KEYS: &str = "/keys";
-/// Maximum size of a body in octets.
+/// Maximum body size in bytes.
 const BODY_MAX: usize = 4 << 10;
 const CONNECTIONS_MAX: usize = 64;
-/// Time limit for the handshake and the header of a request.
+/// Timeout for the handshake and for a request header.
 const ASKED_WITHIN: Duration = Duration::from_secs(5);
-/// Time limit for an idle connection.
+/// Timeout for an idle connection.
 const IDLE: Duration = Duration::from_secs(10);
-/// Time limit for the body.
+/// Timeout for the body.
 const BODY_WITHIN: Duration = Duration::from_secs(5);
-/// Time limit for the answer of the keys' group.
+/// Timeout for the key group's response.
 const KEPT_WITHIN: Duration = Duration::from_secs(10);
 const RETRY_AFTER: Duration = Duration::from_secs(5);
-/// Time that requests in flight get when the node stops.
+/// Grace period for in-flight requests when the node stops.
 const DRAIN: Duration = Duration::from_secs(1);
 
 /// Settings of the port.
@@ -55,11 +55,11 @@ pub struct Config {
     pub listen: SocketAddr,
     /// Certificate and private key of the port.
     pub keys: KeyFiles,
-    /// CA whose certificates may hand keys over.
+    /// CA that issues the certificates of clients that may hand over keys.
     pub clients: ClientFiles,
 }
 
-/// Access to the keys' group.
+/// Access to the key group.
 pub trait Keeper: Send + Sync + 'static {
     /// Imports keys. The reply has one message for each key, empty if the key was accepted.
     fn import(&self, keys: v1::ImportKeys) -> BoxFuture<'_, Result<v1::ImportedKeys, RequestError>>;
@@ -71,7 +71,7 @@ impl Keeper for Client {
             let question = keys_question::Kind::Import(keys);
             match self.operate_keys(question, Instant::now() + KEPT_WITHIN).await?.kind {
                 Some(keys_answer::Kind::Imported(imported)) => Ok(imported),
-                _ => Err(RequestError::Refused("the import was not answered as one".to_owned())),
+                _ => Err(RequestError::Refused("unexpected response to the key import".to_owned())),
             }
         })
     }
@@ -113,17 +113,17 @@ struct Port {
 impl Service for Port {
     async fn call(&self, request: Request<Incoming>, peer: &Peer) -> Response {
         if request.uri().path() != KEYS {
-            return refused(StatusCode::NOT_FOUND, &Refusal::of("keys are posted to /keys"));
+            return refused(StatusCode::NOT_FOUND, &Refusal::of("unknown path: post keys to /keys"));
         }
         if request.method() != Method::POST {
-            let mut response = refused(StatusCode::METHOD_NOT_ALLOWED, &Refusal::of("only POST"));
+            let mut response = refused(StatusCode::METHOD_NOT_ALLOWED, &Refusal::of("method not allowed: use POST"));
             response.headers_mut().insert(header::ALLOW, HeaderValue::from_static("POST"));
             return response;
         }
         let body = match timeout(BODY_WITHIN, body(request.into_body())).await {
             Ok(Ok(body)) => body,
-            Ok(Err(status)) => return refused(status, &Refusal::of("the body cannot be taken")),
-            Err(_) => return refused(StatusCode::REQUEST_TIMEOUT, &Refusal::of("the body took too long")),
+            Ok(Err(status)) => return refused(status, &Refusal::of("the body is unreadable or larger than 4 KiB")),
+            Err(_) => return refused(StatusCode::REQUEST_TIMEOUT, &Refusal::of("timed out reading the body")),
         };
         match PostedKey::read(&body) {
             Ok(posted) => self.hand_over(posted, source(peer)).await,
@@ -145,17 +145,17 @@ impl Port {
         }
         match imported.as_ref().map(|imported| imported.refused.as_slice()) {
             Ok([why]) if why.is_empty() => {
-                tracing::info!(%node, index, source, "a root key was handed over");
+                tracing::info!(%node, index, source, "imported a root key from the handover port");
                 answer(StatusCode::CREATED, Bytes::new())
             }
             Ok([why]) => refused(StatusCode::CONFLICT, &Refusal::by_keeper(why)),
-            Ok(_) => unavailable("the keys' group did not say what it did", None),
+            Ok(_) => unavailable("the key group did not return exactly one result for the key", None),
             Err(error) => unavailable(&error.to_string(), error.retry_after()),
         }
     }
 }
 
-/// Reads a body of at most [`BODY_MAX`] octets into memory that is wiped and never moved.
+/// Reads a body of at most [`BODY_MAX`] bytes into memory that is wiped and never moved.
 async fn body(mut body: Incoming) -> Result<Zeroizing<Vec<u8>>, StatusCode> {
     let too_large = |octets: u64| octets > BODY_MAX as u64;
     if too_large(body.size_hint().lower()) {
@@ -183,7 +183,7 @@ fn source(peer: &Peer) -> String {
 }
 
 fn unavailable(why: &str, after: Option<Duration>) -> Response {
-    tracing::warn!(why, "a key could not be handed over");
+    tracing::warn!(why, "failed to import a key from the handover port");
     let mut response = refused(StatusCode::SERVICE_UNAVAILABLE, &Refusal::of(why));
     let seconds = after.unwrap_or(RETRY_AFTER).as_secs().max(1);
     response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from(seconds));

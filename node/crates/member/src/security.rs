@@ -1,12 +1,12 @@
 //! The MAS of this cluster: the keys of D/G M2M Nodes and the operations on them (TS 102 690 clause 8).
 //!
-//! The keys are the state of a separate Raft group. They are sealed with a data key, which is wrapped by a
-//! key-encryption key that the cluster does not store. Only the leader answers, and only while its lease is valid, so
-//! that a deposed leader never gives out a revoked key. Every operation on a key is in the audit log before it is
-//! answered.
+//! The keys are the state of a separate Raft group, the key group. They are sealed with a data key, which is wrapped by
+//! a key-encryption key that the cluster does not store. Only the leader responds, and only while its lease is valid,
+//! so that a deposed leader never returns a revoked key. Every key operation is written to the audit log before the
+//! response is sent.
 //!
 //! Invariants: keys are only stored sealed, and never appear in a log line, an error or a `Debug` output; the state
-//! alone, or a backup of it, reveals no key; an operation that cannot be logged is not carried out.
+//! alone, or a backup of it, reveals no key; an operation that cannot be logged is not executed.
 
 mod answer;
 mod audit;
@@ -44,10 +44,10 @@ use replica::KeysReplica;
 use std::{io, path::PathBuf, sync::Arc, time::Duration};
 use tokio::sync::oneshot;
 
-/// Settings of the keys' group; the same on every node.
+/// Settings of the key group; the same on every node.
 #[derive(Clone)]
 pub struct Config {
-    /// Wraps the data key. Without it no key can be used, and every request is refused.
+    /// Key-encryption key that wraps the data key. Without it, no key can be used and every request is rejected.
     pub kek: Option<Arc<dyn KeyEncryption>>,
     /// Path of this node's audit log.
     pub audit: PathBuf,
@@ -81,7 +81,7 @@ impl std::fmt::Debug for Config {
     }
 }
 
-/// This node's part of the keys' group; cheap to clone.
+/// This node's handle to the key group; cheap to clone.
 #[derive(Clone)]
 pub struct Keys {
     inner: Arc<Inner>,
@@ -99,11 +99,11 @@ struct Inner {
     group: RwLock<Option<Group>>,
 }
 
-/// Reason why a request about keys is not answered.
+/// Reason why a key request failed.
 #[derive(Debug, thiserror::Error)]
 pub enum KeysError {
-    /// Another node leads the keys' group.
-    #[error("this node does not lead the keys' group")]
+    /// Another node leads the key group.
+    #[error("this node is not the leader of the key group")]
     NotLeader {
         /// ID of the leader, if known.
         leader: Option<NodeId>,
@@ -112,9 +112,9 @@ pub enum KeysError {
     #[error("{0}")]
     Busy(&'static str),
     /// The outcome is unknown: the change may still happen.
-    #[error("the outcome is not known")]
+    #[error("the outcome is unknown: the change may still be applied")]
     Unknown,
-    /// The request was valid, but is refused.
+    /// The request was well-formed, but is rejected.
     #[error("{0}")]
     Refused(String),
     /// Requests of this kind fail until an operator intervenes.
@@ -141,7 +141,7 @@ impl From<seal::SealError> for KeysError {
 }
 
 impl Keys {
-    /// Creates the part without starting it. Must be called in a tokio runtime.
+    /// Creates the handle without starting the replica. Must be called in a tokio runtime.
     ///
     /// # Errors
     /// The thread for the audit log could not be started.
@@ -222,7 +222,7 @@ impl Inner {
         let command = v1::KeysCommand { at_ms: clock::now().0, kind: Some(kind) }.encode_to_vec();
         let (sender, receiver) = oneshot::channel();
         group.propose(command.into(), move |outcome| {
-            // The receiver is gone if the request was given up.
+            // The receiver is gone if the request was canceled.
             let _ = sender.send(outcome);
         });
         let outcome = match receiver.await.unwrap_or(Err(ProposeError::Unknown)) {
@@ -230,7 +230,7 @@ impl Inner {
             Err(ProposeError::NotLeader { leader }) => {
                 return Err(KeysError::NotLeader { leader });
             }
-            Err(ProposeError::Busy) => return Err(KeysError::Busy("too many changes of keys at once")),
+            Err(ProposeError::Busy) => return Err(KeysError::Busy("too many concurrent key changes")),
             Err(_) => return Err(KeysError::Unknown),
         };
         let outcome = v1::KeysOutcome::decode(outcome).map_err(ConversionError::from)?;
@@ -243,10 +243,10 @@ impl Inner {
     /// Returns the data key, which opens sealed keys.
     fn data_key(&self) -> Result<Secret, KeysError> {
         let Some(kek) = &self.config.kek else {
-            return Err(KeysError::Unable("keys.kek is not set: this cluster keeps no keys".to_owned()));
+            return Err(KeysError::Unable("keys.kek is not set: this cluster cannot store keys".to_owned()));
         };
         let stored: Option<v1::DataKey> = self.find(&storage_keys::data_key())?;
-        let stored = stored.ok_or(KeysError::Busy("the data key is not made yet"))?;
+        let stored = stored.ok_or(KeysError::Busy("the data key has not been created yet"))?;
         let mut cached = self.data_key.lock();
         if let Some((wrapped, key)) = &*cached
             && *wrapped == stored.wrapped
@@ -254,22 +254,22 @@ impl Inner {
             return Ok(key.clone());
         }
         let key = kek.unwrap(&stored.kek, &stored.wrapped).map_err(|why| {
-            tracing::error!(why, "data key cannot be unwrapped");
-            KeysError::Unable(format!("the data key cannot be unwrapped: {why}"))
+            tracing::error!(why, "cannot unwrap the data key");
+            KeysError::Unable(format!("cannot unwrap the data key: {why}"))
         })?;
         *cached = Some((stored.wrapped.to_vec(), key.clone()));
         Ok(key)
     }
 
-    /// Opens a sealed key. A failure means that the record was changed from outside.
+    /// Decrypts a sealed key. A failure means that the record was modified externally.
     fn open(&self, key: &banyan_model::security::KeyRef, sealed: &[u8]) -> Result<Secret, KeysError> {
         Ok(seal::open(&*self.data_key()?, &seal::owner(key), sealed).inspect_err(|_| {
-            tracing::error!(%key, "a sealed key cannot be opened");
+            tracing::error!(%key, "cannot decrypt a stored key");
         })?)
     }
 
-    /// Carries out an operation with entries in the audit log before and after it. Without the first entry the
-    /// operation is not carried out, without the second it is not answered.
+    /// Executes an operation with audit log entries before and after it. If the first entry cannot be written, the
+    /// operation is not executed; if the second cannot, its result is not returned.
     async fn audited<T>(
         &self,
         event: Event,

@@ -1,12 +1,14 @@
-//! Campaigns: a command for every device of a group, in stages, with a brake (docs/device-management.md).
+//! Campaigns: the staged rollout of a command to every device in a group, which stops on too many failures
+//! (docs/device-management.md).
 //!
-//! A campaign is a management object with the searchString [`SEARCH_STRING`]. What an operator wishes stands in its elements;
-//! its `progress`, a resource of type parameters below it, is written by the SCL. The leader of its shard drives it: it
-//! executes the mgmtCmd of the next devices and looks at those that run.
+//! A campaign is a management object with the searchString [`SEARCH_STRING`]. Its elements hold the operator's
+//! settings. The SCL writes its `progress`, a child resource of type parameters. The shard leader drives the campaign:
+//! it executes the mgmtCmd of the next devices and polls the running commands.
 //!
-//! Invariants: a campaign has the rights of its creator; a device is noted in `progress` before its command is executed, and a
-//! repetition by the next leader has the same request id, so no device gets a command twice in one try; the cost of a step
-//! depends on the number of devices that run, not on the size of the group; a device that never answers ends its turn, too.
+//! Invariants: a campaign has its creator's permissions; a device is recorded in `progress` before its command is
+//! executed, and a retry by the next leader uses the same request id, so no device receives a command twice in one
+//! attempt; the cost of a step depends on the number of running commands, not on the group size; the turn of a device
+//! that never responds also ends.
 
 mod document;
 mod plan;
@@ -34,17 +36,17 @@ use turn::{Turn, TurnState};
 
 /// The searchString of campaigns.
 pub(crate) const SEARCH_STRING: &str = "banyan:campaign";
-/// Name of the resource below a campaign.
+/// Name of the child resource that stores a campaign's progress.
 const PROGRESS: &str = "progress";
-/// Pause between two steps of a campaign.
+/// Delay between two steps of a campaign.
 const STEP: Duration = Duration::from_secs(1);
 /// Stored campaigns of one shard that each step examines in addition to the active ones.
 const SCAN_PAGE: usize = 100;
-/// Requests at once for one campaign.
+/// Maximum number of concurrent requests per campaign.
 const AT_ONCE: usize = 32;
 const REQUEST_WITHIN: Duration = Duration::from_secs(10);
 
-/// Drives the campaigns of the shards that this node leads, until it stops.
+/// Drives the campaigns of the shards that this node leads, until the node stops.
 pub(crate) async fn run(shards: Shards, desk: Desk, mut stopping: watch::Receiver<bool>) {
     let mut active: Vec<(ShardHandle, Path)> = Vec::new();
     let mut cursors: HashMap<ShardId, Vec<u8>> = HashMap::new();
@@ -76,7 +78,7 @@ pub(crate) async fn run(shards: Shards, desk: Desk, mut stopping: watch::Receive
     }
 }
 
-/// Does what is due for one campaign. Returns true if the campaign needs the next step, too.
+/// Runs one step of a campaign. Returns true if the campaign is still active.
 async fn step(desk: Desk, shard: &ShardHandle, path: &Path) -> bool {
     let Ok(known) = shard.resource(&path.child(PROGRESS)) else { return false };
     let before = known.as_ref().map(|known| document::progress(&known.representation));
@@ -90,11 +92,11 @@ async fn step(desk: Desk, shard: &ShardHandle, path: &Path) -> bool {
     let advanced = driver.advance(&mut after).await;
     let is_active = advanced.is_ok();
     after.why = advanced.err().unwrap_or_else(|| after.remark());
-    // A device gets its command in the step after the one that stored its turn.
+    // A device receives its command only in the step after the one that stored its turn.
     if before.as_ref() != Some(&after)
         && let Err(why) = driver.store(PROGRESS, after.to_representation()).await
     {
-        tracing::warn!(campaign = %path, why, "progress was not stored");
+        tracing::warn!(campaign = %path, why, "failed to store the campaign's progress");
     }
     is_active
 }
@@ -115,7 +117,7 @@ impl Driver {
             for (name, page) in roster::pages(&members) {
                 self.store(&name, page).await.map_err(|why| format!("{name} was not stored: {why}"))?;
             }
-            // A campaign of an earlier release has begun without a roster.
+            // A campaign started by an earlier release may have progress but no roster.
             progress.plan.devices = members.len().max(progress.plan.begun);
             progress.has_roster = true;
         }
@@ -123,7 +125,7 @@ impl Driver {
         if campaign.state == State::Running {
             let devices = progress.plan.next(&campaign.order, &offline, clock::now().0);
             if devices > 0 {
-                tracing::info!(campaign = %self.path, devices, "further devices get the command of a campaign");
+                tracing::info!(campaign = %self.path, devices, "campaign scheduled its command for more devices");
             }
         }
         Ok(())
@@ -137,8 +139,8 @@ impl Driver {
         }
     }
 
-    /// Executes the command of devices that have not got it yet, and records the results of the others. Returns the
-    /// devices that are offline.
+    /// Executes the command for devices that have not received it yet, and records the results of the others. Returns
+    /// the offline devices.
     async fn take_turns(
         &self,
         campaign: &Campaign,
@@ -192,7 +194,7 @@ impl Driver {
         Ok(offline)
     }
 
-    /// Creates or replaces a resource below the campaign, in the name of the SCL.
+    /// Creates or replaces a child resource of the campaign on behalf of the SCL.
     async fn store(&self, name: &str, mut representation: Representation) -> Result<(), String> {
         let at = self.path.child(name);
         let (method, target) = if self.shard.resource(&at).map_err(|error| error.to_string())?.is_some() {
@@ -213,7 +215,7 @@ impl Driver {
         }
     }
 
-    /// Reads a resource in the name of the campaign's creator.
+    /// Reads a resource on behalf of the campaign's creator.
     async fn retrieve(&self, uri: &str) -> Result<Representation, Box<ResponsePrimitive>> {
         match self.ask(Method::Retrieve, uri, RequestId::default(), Body::None).await {
             ResponsePrimitive { status: StatusCode::Ok, body: Body::Representation(resource), .. } => {
@@ -223,7 +225,7 @@ impl Driver {
         }
     }
 
-    /// Sends a request in the name of the campaign's creator.
+    /// Sends a request on behalf of the campaign's creator.
     async fn ask(&self, method: Method, uri: &str, id: RequestId, body: Body) -> ResponsePrimitive {
         let entity = Entity(self.stored.creator.clone());
         let request = RequestPrimitive {

@@ -1,7 +1,7 @@
-//! Ends commands whose devices stay silent.
+//! Expires the commands of unresponsive devices.
 //!
-//! The end of a command comes with a later session of its device. If the device never comes back, the command ends here, and
-//! its outcome is unknown. A command that was cancelled before its device fetched it ends here, too.
+//! A device reports the result of a command in a later session. If the device never returns, this module finishes the
+//! command with an unknown outcome. It also finishes commands that were canceled before the device fetched them.
 
 use crate::{
     clock,
@@ -13,21 +13,22 @@ use banyan_model::{
 };
 use std::time::Duration;
 
-/// Interval of the checks.
+/// Interval between checks.
 const LOOK: Duration = Duration::from_secs(60);
-/// Time for which a device that has a command may be silent, beyond the delay that the command asks for.
+/// Time for which a device with a running command may be unresponsive, in addition to the delay that the command
+/// specifies.
 const SILENT_MS: i64 = 24 * 3_600_000;
-/// Number of commands read at once.
+/// Number of commands read per page.
 const PAGE: usize = 256;
 
-/// Runs until it is dropped.
+/// Checks for overdue commands until the future is dropped.
 pub(super) async fn run(shard: ShardHandle) {
     loop {
         tokio::time::sleep(LOOK).await;
         if let Err(error) = look(&shard).await {
-            // Another node leads the shard, or this one does soon.
+            // Another node leads the shard, or this node is not ready to lead yet.
             let error = &error as &dyn std::error::Error;
-            tracing::debug!(shard = shard.id().0, error, "commands are not readable now");
+            tracing::debug!(shard = shard.id().0, error, "cannot read the shard's device commands now");
         }
     }
 }
@@ -51,7 +52,7 @@ async fn look(shard: &ShardHandle) -> Result<(), ShardError> {
     }
 }
 
-/// Returns the fault with which a command ends now: its code and text.
+/// Returns the fault code and text with which to finish a command now, if any.
 fn end(command: &Representation, now: i64) -> Option<(&'static str, &'static str)> {
     let result = |name| command_values::pairs(command.get("execResult")).find(|(known, _)| *known == name);
     let sent_at = result("sentTime").and_then(|(_, time)| banyan_model::Timestamp::parse(time));
@@ -68,7 +69,7 @@ fn end(command: &Representation, now: i64) -> Option<(&'static str, &'static str
     }
 }
 
-/// Ends a command unless its device does so at this moment.
+/// Finishes a command, unless its device updates it concurrently.
 async fn finish(
     shard: &ShardHandle,
     command: &Resource,
@@ -85,7 +86,7 @@ async fn finish(
     let conditions = Conditions { if_match: vec![represent::etag(command)], ..Conditions::default() };
     let operation = Operation::Update { path: path.clone(), representation: ended, conditions };
     let answer = shard.operate(operation).await?;
-    tracing::info!(command = %path, text, status = ?answer.status, "a command ends without its device");
+    tracing::info!(command = %path, text, status = ?answer.status, "finishing a command without a result from its device");
     let action = command_values::pairs(representation.get("execReqArgs"));
     let action = action.filter(|(name, _)| *name == execute::ACTION).find_map(|(_, action)| {
         let path = shard.scl().local_path(action)?;
@@ -101,7 +102,7 @@ mod tests {
     use banyan_model::Timestamp;
 
     #[test]
-    fn a_command_ends_after_a_silent_day() {
+    fn a_command_expires_after_a_day_without_a_response() {
         let command = |status: &str, sent: Option<i64>, delay: &str| {
             let mut command = Representation::new(ResourceType::ExecInstance);
             command.set("execStatus", Value::Text(status.to_owned()));

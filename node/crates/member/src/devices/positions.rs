@@ -1,7 +1,7 @@
-//! Asks where devices are, for locationContainers that the SCL fills (docs/device-management.md).
+//! Queries device positions for the locationContainers that the SCL fills (docs/device-management.md).
 //!
-//! An edge asks the operator's location server and writes the position into every container that wants it. So one question is
-//! enough for a device, however many containers there are.
+//! An edge queries the operator's location server and writes the position to every container that tracks the device.
+//! One query per device is therefore enough, regardless of the number of containers.
 
 use crate::{delivery::Edges, request::Desk, subtree::ShardHandle};
 use banyan_model::{Body, Entity, Method, Path, RequestPrimitive, ResourceType, Value, primitive::Listing};
@@ -12,13 +12,13 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// Interval of checks for new containers.
+/// Interval between checks for new containers.
 const LOOK: Duration = Duration::from_secs(10);
-/// Number of containers read at once.
+/// Number of containers read per page.
 const PAGE: usize = 256;
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
-/// Runs until it is dropped. `every`: interval of the questions for a device; zero: none.
+/// Queries each device's position at the interval `every` until the future is dropped. Zero disables the queries.
 pub(super) async fn run(shard: ShardHandle, desk: Desk, edges: Edges, every: Duration) {
     if every.is_zero() {
         return std::future::pending().await;
@@ -40,7 +40,7 @@ fn due_scls(shard: &ShardHandle, due: &mut HashMap<Path, Instant>, every: Durati
     let mut scls = BTreeSet::new();
     let mut after = None;
     let now = Instant::now();
-    // An entry that is due means the same as none, so the map holds only the containers of the last interval.
+    // A due entry is equivalent to a missing one, so the map holds only the containers of the last interval.
     due.retain(|_, due| *due > now);
     loop {
         let page = shard.resources_of(ResourceType::LocationContainer, after.as_deref(), PAGE);
@@ -78,7 +78,7 @@ async fn locate(shard: &ShardHandle, desk: &Desk, edges: &Edges, scl: &Path) {
     };
     let until = std::time::Instant::now() + ANSWER_WITHIN;
     let Body::Representation(known) = desk.call(&address, retrieve, until).await.body else {
-        return tracing::debug!(%scl, "a locationContainer wants the position of an scl that is not there");
+        return tracing::debug!(%scl, "cannot read the scl that a locationContainer tracks");
     };
     let device = known.text("locTargetDevice").or(scl.name()).unwrap_or_default();
     let job = DeliveryJob {
@@ -88,8 +88,8 @@ async fn locate(shard: &ShardHandle, desk: &Desk, edges: &Edges, scl: &Path) {
         needs: EdgeAbility::Positions.into(),
         ..DeliveryJob::default()
     };
-    // The edge logs and counts what fails.
+    // The edge logs and counts failures.
     if edges.deliver(&job, 2 * ANSWER_WITHIN).await.is_none() {
-        tracing::debug!(%scl, "no edge asked for a position");
+        tracing::debug!(%scl, "no edge queried the device's position");
     }
 }

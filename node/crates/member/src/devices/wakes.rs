@@ -1,10 +1,11 @@
-//! Wakes managed devices for which a command waits.
+//! Wakes managed devices that have pending commands.
 //!
-//! The `remTriggerAddr` of an scl is the address at which its device takes connection requests. An edge sends the request; the
-//! device then opens a session and gets the command. If it does not, further requests follow at growing intervals.
+//! The `remTriggerAddr` of an scl is the address at which its device accepts connection requests. An edge sends the
+//! request, and the device then opens a session and fetches the command. Otherwise, the request is retried with
+//! exponential backoff.
 //!
-//! Nothing here is stored: a command waits in the tree, and a device that cannot be woken gets it when it next informs by
-//! itself.
+//! This module stores nothing: commands are queued in the tree, and a device that cannot be woken fetches them in the
+//! next session that it opens on its own.
 
 use crate::{
     delivery::Edges,
@@ -26,44 +27,44 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-/// Number of devices that one shard wakes at once.
+/// Maximum number of devices that one shard wakes concurrently.
 const AT_ONCE: usize = 32;
-/// Number of commands read at once after a change of leader.
+/// Number of commands read per page after a leader change.
 const PAGE: usize = 256;
-/// Pause after a request that the device has accepted, and after one that it has not, for example because it is in a session;
-/// doubled after each further one.
+/// Initial backoff after a request that the device accepted, and after one that it did not accept, for example because
+/// it is in a session. The backoff doubles with each attempt.
 const ACCEPTED_PAUSE: Duration = Duration::from_secs(10);
 const REFUSED_PAUSE: Duration = Duration::from_secs(1);
-/// Number of requests for one command.
+/// Maximum number of connection requests per command.
 const TRIES: u32 = 8;
-/// Time limit for the device's answer.
+/// Timeout for the device's response.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
-/// Pause before another look at a state that cannot be read now.
+/// Delay before retrying when a device's state cannot be read.
 const NOT_YET: Duration = Duration::from_millis(500);
 
-/// Beginning of the address of a device behind NAT. The NAT lets in only the edge to which the device sends datagrams, and
-/// nobody else knows which one that is.
+/// Address prefix of a device behind NAT. The NAT admits only the edge to which the device sends datagrams, and no
+/// other process knows which edge that is.
 const DATAGRAMS: &str = "udp:";
 
-/// Outcome of a look at a device.
+/// Outcome of an attempt to wake a device.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Look {
-    /// Nothing waits for it.
+    /// Nothing is pending for the device.
     Done,
-    /// The device has accepted a connection request: see later whether it came.
+    /// The device accepted a connection request; a later check shows whether it connected.
     Accepted,
-    /// No connection request got through, or there is no address for it.
+    /// The connection request failed, or the device has no address.
     Refused,
-    /// Its state cannot be read now.
+    /// The device's state cannot be read now.
     NotYet,
 }
 
-/// Devices to wake, each with the time of the next request and the number of earlier ones.
+/// Devices to wake, each with the time of the next request and the number of earlier requests.
 #[derive(Default)]
 struct Schedule(BTreeMap<Path, (Instant, u32)>);
 
 impl Schedule {
-    /// A new command for a device: wakes it now, unless a request is under way.
+    /// Schedules an immediate connection request for a device with a new command, and resets its backoff.
     fn add(&mut self, scl: Path, now: Instant) {
         self.0.entry(scl).and_modify(|(at, tries)| (*at, *tries) = (now.min(*at), 0)).or_insert((now, 0));
     }
@@ -92,7 +93,7 @@ impl Schedule {
     }
 }
 
-/// Runs until it is dropped.
+/// Wakes the shard's devices until the future is dropped.
 pub(super) async fn run(shard: ShardHandle, desk: Desk, edges: Edges) {
     let mut changes = shard.command_changes();
     changes.mark_changed();
@@ -117,14 +118,14 @@ pub(super) async fn run(shard: ShardHandle, desk: Desk, edges: Edges) {
             },
             Some(looked) = running.join_next(), if !running.is_empty() => match looked {
                 Ok((scl, tries, look)) => schedule.reschedule(scl, tries, look, Instant::now()),
-                Err(error) => tracing::warn!(%error, "a device was not woken"),
+                Err(error) => tracing::warn!(%error, "task that wakes a device failed"),
             },
             () = wait_until(next) => {}
         }
     }
 }
 
-/// Adds the devices of new commands; after a change of leader those of all commands.
+/// Schedules the devices of new commands or, after a leader change, of all commands.
 async fn take(shard: &ShardHandle, schedule: &mut Schedule, changes: &mut watch::Receiver<u64>) {
     let mut add = |commands: Vec<Path>| {
         commands.iter().filter_map(scl_of).for_each(|scl| schedule.add(scl, Instant::now()));
@@ -140,11 +141,11 @@ async fn take(shard: &ShardHandle, schedule: &mut Schedule, changes: &mut watch:
                             add(found);
                             after = next;
                         }
-                        // Another replica leads by now, or this one learns soon that it does.
+                        // Another replica leads by now, or this replica is not ready to lead yet.
                         Err(error) => {
                             let error = &error as &dyn std::error::Error;
                             let shard = shard.id().0;
-                            return tracing::debug!(shard, error, "commands are not readable now");
+                            return tracing::debug!(shard, error, "cannot read the shard's device commands now");
                         }
                     }
                     if after.is_none() || changes.has_changed().is_err() {
@@ -167,7 +168,7 @@ fn scl_of(command: &Path) -> Option<Path> {
     }
 }
 
-/// Sends a connection request if a command or a change waits for the device.
+/// Sends a connection request if the device has a pending command or parameter change.
 async fn look(shard: &ShardHandle, desk: &Desk, edges: &Edges, scl: &Path) -> Look {
     shard.group().wake().await;
     let mgmt_objs = scl.child("mgmtObjs");
@@ -179,7 +180,7 @@ async fn look(shard: &ShardHandle, desk: &Desk, edges: &Edges, scl: &Path) -> Lo
     if !waits(&state) && !desk.has_parameter_changes(&mgmt_objs) {
         return Look::Done;
     }
-    // A new device has not told its address yet.
+    // A new device has not reported its address yet.
     let Some(contact) = state.trigger_address else { return Look::Refused };
     let job = DeliveryJob {
         contact,
@@ -200,7 +201,7 @@ async fn look(shard: &ShardHandle, desk: &Desk, edges: &Edges, scl: &Path) -> Lo
         Ok(Some(result)) => {
             let outcome = convert::outcome(&result);
             let status = result.http_status;
-            tracing::debug!(%scl, ?outcome, status, error = result.transport_error, "connection request");
+            tracing::debug!(%scl, ?outcome, status, error = result.transport_error, "connection request completed");
             if outcome == DeliveryOutcome::Accepted { Look::Accepted } else { Look::Refused }
         }
         _ => {
@@ -210,8 +211,7 @@ async fn look(shard: &ShardHandle, desk: &Desk, edges: &Edges, scl: &Path) -> Lo
     }
 }
 
-/// Returns true if the device has to fetch something: a command that has not been sent yet, or is to be cancelled, or an object
-/// that it shall add.
+/// Returns true if the device has something to fetch: an unsent command, a cancellation, or an object to add.
 fn waits(state: &DeviceState) -> bool {
     let status = |command: &OpenCommand| {
         command.representation.text("execStatus").is_some_and(|status| status != "STARTED")
@@ -231,7 +231,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_device_that_does_not_come_is_asked_less_and_less_often() {
+    fn connection_requests_back_off_while_the_device_does_not_connect() {
         let mut schedule = Schedule::default();
         let mut now = Instant::now();
         let scl = Path::scl_base().child("scls").child("a");
@@ -246,7 +246,7 @@ mod tests {
         }
         assert_eq!(pauses, [0, 10, 20, 40, 80, 160, 320, 640]);
         schedule.add(scl.clone(), now);
-        assert_eq!(schedule.take_due(now, 10), [(scl.clone(), 0)], "a new command begins anew");
+        assert_eq!(schedule.take_due(now, 10), [(scl.clone(), 0)], "a new command resets the backoff");
         schedule.reschedule(scl, 0, Look::Done, now);
         assert_eq!(schedule.next(), None);
     }

@@ -1,5 +1,5 @@
-//! Placement changes requested by an operator: checked against the current state, then proposed by the directory's
-//! leader.
+//! Placement changes requested by an operator. The metadata leader validates them against the current state and then
+//! proposes them.
 
 use super::{
     Directory, GROUP, KEYS_GROUP, View,
@@ -20,23 +20,23 @@ const TRIES_MAX: usize = 16;
 /// Reason why a placement was not changed.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum ChangeRefused {
-    /// Only the directory's leader can change placement.
-    #[error("this node does not lead the directory")]
+    /// Only the metadata leader can change placement.
+    #[error("this node is not the leader of the metadata group")]
     NotLeader {
         /// Address of the leader, if known.
         leader: Option<String>,
     },
-    /// The change is impossible; the text says what to do instead.
+    /// The change is impossible; the text gives the remedy.
     #[error("{0}")]
     Refused(String),
-    /// The change may or may not have been committed: ask again.
-    #[error("the directory's log did not take it: {0}")]
+    /// The change may or may not have been committed; the caller should retry.
+    #[error("the metadata group did not confirm the change: {0}")]
     Unknown(ProposeError),
 }
 
 impl Directory {
-    /// Commits a change requested by an operator; the nodes carry it out afterwards. Requesting the current state is
-    /// not an error.
+    /// Commits a change requested by an operator; the nodes execute it afterwards. Requesting the current state is not
+    /// an error.
     ///
     /// # Errors
     /// [`ChangeRefused`]; then nothing has changed.
@@ -68,18 +68,18 @@ impl Directory {
             }
             // Another change was committed first, so the check was based on an outdated state.
         }
-        Err(refused("the directory changed at the same time, again and again: ask again"))
+        Err(refused("the change repeatedly conflicted with concurrent metadata changes: try again"))
     }
 }
 
 impl Directory {
-    /// Refuses a split or merge if a node with a replica of the shard is away: the new shard would start with fewer
-    /// replicas, and a merge needs them all.
+    /// Rejects a split or merge if a node with a replica of the shard is unreachable: the new shard would start with
+    /// fewer replicas, and a merge needs all of them.
     fn all_are_up(&self, view: &View, shard: u64) -> Result<(), ChangeRefused> {
         let is_away = |node: &&NodeId| **node != self.node() && !self.inner.groups.is_up(**node);
         match find(view, shard)?.replicas.iter().find(is_away) {
             Some(node) => Err(refused(format!(
-                "node {:016x} has a replica of shard {shard} and is away: start it, or replace it, first",
+                "node {:016x} has a replica of shard {shard} and is unreachable: start or replace it first",
                 node.0
             ))),
             None => Ok(()),
@@ -87,12 +87,12 @@ impl Directory {
     }
 }
 
-/// Returns the command for a request; `None` if the state is as requested already.
+/// Returns the command for a request, or `None` if the state already matches the request.
 fn command(view: &View, question: v1::PlaceQuestion) -> Result<Option<Kind>, ChangeRefused> {
-    let kind = question.kind.ok_or_else(|| refused("nothing is asked"))?;
+    let kind = question.kind.ok_or_else(|| refused("the request specifies no placement change"))?;
     if !matches!(kind, place_question::Kind::Enable(_)) && !view.knows(Feature::Placement) {
         return Err(refused(
-            "some member runs a release that knows nothing of it: `banyan ctl feature list` shows which, upgrade it first",
+            "the feature `placement` is not enabled: upgrade the members that lack it first; `banyan ctl feature list` shows them",
         ));
     }
     match kind {
@@ -116,15 +116,15 @@ fn enable(view: &View, name: &str) -> Result<Option<Kind>, ChangeRefused> {
         return Ok(None);
     }
     if name == Feature::LinkIndexComplete.name() {
-        return Err(refused(format!("the cluster uses {name} by itself, as soon as it is true")));
+        return Err(refused(format!("{name} cannot be enabled manually: the cluster enables it once the index is complete")));
     }
     let mut features = view.state.members.iter().flat_map(|member| &member.features);
     let feature = features.find(|feature| feature.name == name).cloned().ok_or_else(|| {
-        refused(format!("no member knows a feature {name}: `banyan ctl feature list` shows what there is"))
+        refused(format!("no member supports a feature named {name}: `banyan ctl feature list` shows the available features"))
     })?;
     if let Some(member) = view.lacking(name).next() {
         return Err(refused(format!(
-            "node {:016x} at {} runs release {}, which does not know {name}: upgrade it to {} or a newer one first",
+            "node {:016x} at {} runs release {}, which does not support {name}: upgrade it to {} or later first",
             member.node, member.address, member.version, feature.release
         )));
     }
@@ -162,21 +162,21 @@ fn move_replica(view: &View, shard: u64, from: NodeId, to: NodeId) -> Result<Opt
             return Err(refused(format!("node {:016x} has no replica of shard {}", from.0, shard.id.0)));
         }
         (true, true) => {
-            return Err(refused(format!("node {:016x} has a replica of shard {} already", to.0, shard.id.0)));
+            return Err(refused(format!("node {:016x} already has a replica of shard {}", to.0, shard.id.0)));
         }
         (true, false) => {}
     }
     if is_split(&view.map.shards.shards, shard) {
-        return Err(refused(format!("shard {} is being split: wait until that is over", shard.id.0)));
+        return Err(refused(format!("shard {} is being split: wait until the split has finished", shard.id.0)));
     }
     if shard.moving {
-        return Err(refused(format!("shard {} is moving: wait until it has arrived", shard.id.0)));
+        return Err(refused(format!("shard {} is moving: wait until the move has finished", shard.id.0)));
     }
     stays(view, to)?;
     is_not_merging(view, shard)?;
     if shard.former.contains(&to) {
         return Err(refused(format!(
-            "node {:016x} had a replica of shard {} a moment ago: wait until it is removed",
+            "node {:016x} still has an old replica of shard {}: wait until it is removed",
             to.0, shard.id.0
         )));
     }
@@ -205,7 +205,7 @@ fn leave(view: &View, members: v1::LeaveMembers) -> Result<Option<Kind>, ChangeR
     Ok(Some(Kind::Leave(members)))
 }
 
-/// Refuses if the remaining members are too few for the replicas.
+/// Rejects the change if too few members would remain for the replicas.
 fn can_do_without(view: &View, nodes: &[u64]) -> Result<(), ChangeRefused> {
     let stays = |node: &&NodeId| !nodes.contains(&node.0) && !view.state.draining.contains(&node.0);
     let nodes_left = view.map.members.keys().filter(stays).count();
@@ -230,16 +230,16 @@ fn remove(view: &View, remove: v1::RemoveMember) -> Result<Option<Kind>, ChangeR
         return Err(refused(format!("node {:016x} has {replicas_left} replicas: drain it first", node.0)));
     }
     if !view.state.draining.contains(&node.0) {
-        return Err(refused(format!("node {:016x} may get replicas at any time: drain it first", node.0)));
+        return Err(refused(format!("node {:016x} can still be assigned replicas: drain it first", node.0)));
     }
     Ok(Some(Kind::Remove(remove)))
 }
 
-/// Places a lost shard on the members with the fewest replicas, where it starts empty, as when the cluster was founded.
+/// Places a lost shard on the members with the fewest replicas, where it starts empty, as in a new cluster.
 fn found_anew(view: &View, shard: u64) -> Result<Option<Kind>, ChangeRefused> {
     let shard = find(view, shard)?;
     if !shard.replicas.is_empty() {
-        return Err(refused(format!("shard {} has replicas: it cannot begin anew", shard.id.0)));
+        return Err(refused(format!("shard {} still has replicas and cannot be reinitialized", shard.id.0)));
     }
     let has = |node: &NodeId| view.placed().filter(|shard| shard.is_on(*node)).count();
     let may = |node: &NodeId| !view.state.draining.contains(&node.0) && !shard.former.contains(node);
@@ -248,7 +248,7 @@ fn found_anew(view: &View, shard: u64) -> Result<Option<Kind>, ChangeRefused> {
     let factor = view.state.settings.as_ref().map_or(1, |settings| settings.replication_factor.max(1));
     nodes.truncate(usize::try_from(factor).unwrap_or(usize::MAX));
     if nodes.is_empty() {
-        return Err(refused("no member may get a replica: add a node first"));
+        return Err(refused("no member can accept a replica: add a node first"));
     }
     let founded =
         Shard { former: shard.former.clone(), ..Shard::founded(shard.id, shard.first, shard.last, nodes) };
@@ -257,17 +257,17 @@ fn found_anew(view: &View, shard: u64) -> Result<Option<Kind>, ChangeRefused> {
 
 fn split(view: &View, shard: u64, at: Option<u64>) -> Result<Kind, ChangeRefused> {
     if shard == GROUP || shard == KEYS_GROUP {
-        let name = if shard == GROUP { "the directory" } else { "the keys' group" };
-        return Err(refused(format!("{name} has no slots, and is not split")));
+        let name = if shard == GROUP { "the metadata group" } else { "the key group" };
+        return Err(refused(format!("{name} has no slots and cannot be split")));
     }
     let shards = &view.map.shards.shards;
     if !view.knows(Feature::Split) {
         return Err(refused(
-            "the cluster does not use it yet: `banyan ctl feature enable split`, once every member runs a release that knows it",
+            "the feature `split` is not enabled: run `banyan ctl feature enable split` once every member supports it",
         ));
     }
     if at == Some(0) {
-        return Err(refused("a shard begins at slot 0 already: name a slot behind its first one"));
+        return Err(refused("cannot split at slot 0: specify a slot after the shard's first slot"));
     }
     let plan = v1::PlannedSplit { shard, at: at.unwrap_or(0), child: next_number(&view.state, shards) };
     if let Some(shard) = shards.iter().find(|known| known.id.0 == shard) {
@@ -285,12 +285,12 @@ fn split(view: &View, shard: u64, at: Option<u64>) -> Result<Kind, ChangeRefused
 fn merge(view: &View, shard: u64) -> Result<Option<Kind>, ChangeRefused> {
     if !view.knows(Feature::Merge) {
         return Err(refused(
-            "the cluster does not use it yet: `banyan ctl feature enable merge`, once every member runs a release that knows it",
+            "the feature `merge` is not enabled: run `banyan ctl feature enable merge` once every member supports it",
         ));
     }
-    // The SCLs of the upper shard would be missing in the index.
+    // Otherwise the upper shard's SCLs would be missing from the index.
     if !view.knows(Feature::LinkIndexComplete) {
-        return Err(refused("the index of SCLs is being made: try again in a minute"));
+        return Err(refused("the SCL index is still being built: try again in a minute"));
     }
     if view.state.merges.iter().any(|merge| merge.shard == shard) {
         return Ok(None);
@@ -302,7 +302,7 @@ fn merge(view: &View, shard: u64) -> Result<Option<Kind>, ChangeRefused> {
 
 fn is_not_merging(view: &View, shard: &Shard) -> Result<(), ChangeRefused> {
     if is_merging(&view.state.merges, shard.id) {
-        Err(refused(format!("shard {} is being merged: wait until that is over", shard.id.0)))
+        Err(refused(format!("shard {} is being merged: wait until the merge has finished", shard.id.0)))
     } else {
         Ok(())
     }

@@ -1,26 +1,26 @@
-//! Comparison of the members' clocks, which date the resources: a clock that is a day off dates them wrongly.
+//! Clock skew detection. The members' clocks timestamp the resources, so a skewed clock produces wrong timestamps.
 //!
-//! The directory's leader asks every member for its replicas again and again, and the answers carry the time. What most
-//! members say is taken to be right. The leader's own clock may be the one that is wrong.
+//! The metadata leader polls every member for its replicas, and each response contains the member's time. The median is
+//! assumed to be correct, so the leader's own clock may be the skewed one.
 
 use super::Directory;
 use banyan_model::{Timestamp, placement::NodeId};
 use std::{collections::BTreeMap, time::Duration};
 
-/// Difference from which on a clock counts as wrong.
+/// Smallest offset at which a clock counts as skewed.
 const WRONG_FROM: Duration = Duration::from_secs(1);
 
-/// How far each member's clock is ahead of most others, in milliseconds; negative: behind them.
+/// Offset of each member's clock from the median, in milliseconds; negative if the clock is behind.
 pub type ClockOffsets = BTreeMap<NodeId, i64>;
 
-/// Returns how far the clock in an answer is ahead of this node's. Nobody knows when exactly between question and answer
-/// it was read, so a slow answer is no difference.
+/// Returns how far the clock in a response is ahead of this node's. The remote clock may have been read at any time
+/// between request and response, so latency does not count as an offset.
 pub(super) fn ahead_of_mine(sent_at: Timestamp, their_clock: i64, received_at: Timestamp) -> i64 {
     their_clock - their_clock.clamp(sent_at.0, received_at.0.max(sent_at.0))
 }
 
-/// Returns the offsets from what most members say, out of those from one clock. Where the members are divided into equal
-/// halves, that clock is taken to be right.
+/// Converts offsets from one reference clock into offsets from the median. If the members form two equal halves, the
+/// reference clock is assumed to be correct.
 fn from_most(offsets: &ClockOffsets) -> ClockOffsets {
     let mut sorted: Vec<i64> = offsets.values().copied().collect();
     sorted.sort_unstable();
@@ -30,19 +30,19 @@ fn from_most(offsets: &ClockOffsets) -> ClockOffsets {
     offsets.iter().map(|(node, offset)| (*node, offset - right)).collect()
 }
 
-/// Returns true if a clock with this offset is wrong.
+/// Returns true if a clock with this offset counts as skewed.
 pub fn is_wrong(offset_ms: i64) -> bool {
     u128::from(offset_ms.unsigned_abs()) >= WRONG_FROM.as_millis()
 }
 
 impl Directory {
-    /// Returns the offsets of the members' clocks when they were last compared; empty unless this node leads the
-    /// directory.
+    /// Returns the members' clock offsets from the last comparison; empty unless this node is the metadata leader.
     pub fn clock_offsets(&self) -> ClockOffsets {
         self.inner.clocks.lock().clone()
     }
 
-    /// Keeps the offsets from this node's clock, and warns of each clock that has become wrong.
+    /// Records the offsets, given relative to this node's clock, and logs a warning for each clock that has become
+    /// skewed.
     pub(super) fn compare_clocks(&self, from_mine: &ClockOffsets) {
         let new = from_most(from_mine);
         let old = std::mem::replace(&mut *self.inner.clocks.lock(), new.clone());
@@ -53,15 +53,15 @@ impl Directory {
                     %node,
                     address = self.address_of(*node),
                     offset_ms,
-                    "the clock of a member differs from the others: new resources get its time"
+                    "member's clock differs from the other members: new resources may get wrong timestamps"
                 ),
-                (true, false) => tracing::info!(%node, "the clock of a member is right again"),
+                (true, false) => tracing::info!(%node, "member's clock is in sync again"),
                 (false, false) | (true, true) => {}
             }
         }
     }
 
-    /// Returns the address of a member, this node included; empty if it is no member any more.
+    /// Returns the address of a member, including this node; empty if the node is no longer a member.
     pub fn address_of(&self, node: NodeId) -> String {
         if node == self.node() {
             self.inner.config.address.clone()
@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_time_that_an_answer_took_is_no_difference() {
+    fn latency_does_not_count_as_clock_offset() {
         let offset = |said| ahead_of_mine(Timestamp(1_000), said, Timestamp(4_000));
         assert_eq!([1_000, 2_500, 4_000].map(offset), [0; 3]);
         assert_eq!([5_500, 0].map(offset), [1_500, -1_000]);
@@ -91,9 +91,9 @@ mod tests {
             from_most(&offsets).into_values().collect::<Vec<_>>()
         };
         assert_eq!(wrong(&[0, 3, DAY]), [-3, 0, DAY - 3]);
-        assert_eq!(wrong(&[0, -DAY, -DAY]), [DAY, 0, 0], "the one who asks");
+        assert_eq!(wrong(&[0, -DAY, -DAY]), [DAY, 0, 0], "the leader's own clock");
         assert_eq!(wrong(&[0, 0, DAY, 0]), [0, 0, DAY, 0]);
-        assert_eq!(wrong(&[0, DAY]), [0, DAY], "nobody can tell");
+        assert_eq!(wrong(&[0, DAY]), [0, DAY], "there is no majority");
         assert_eq!(wrong(&[0]), [0]);
         assert_eq!([999, 1_000, -1_000].map(is_wrong), [false, true, true]);
     }

@@ -1,11 +1,11 @@
-//! The features that the cluster uses, out of those that its releases know ([`banyan_proto::release`]).
+//! Feature gates: which of the features that the members' releases support are enabled ([`banyan_proto::release`]).
 //!
-//! Members report the features that they know. Once all of them have known a feature for long enough, the directory's
-//! leader commits that it is in use; an operator can request that earlier. Then the leader of each group records the
-//! feature in its own log ([`super::tend`]), ahead of the first entry that depends on it.
+//! Members report the features that they support. Once all members have supported a feature for long enough, the
+//! metadata leader enables it; an operator can request that earlier. The leader of each group then records the feature
+//! in its own log (`super::reconcile`), ahead of the first entry that depends on it.
 //!
-//! Invariant: every member knows all features in use. This is enforced when the directory's log is applied, not by the
-//! proposer: `enable` has no effect while a member lacks the feature, and a node that lacks a feature in use cannot
+//! Invariant: every member supports all enabled features. This is enforced when the metadata log is applied, not by the
+//! proposer: `enable` has no effect while a member lacks the feature, and a node that lacks an enabled feature cannot
 //! become a member.
 
 use super::{Directory, View, founding::propose};
@@ -17,16 +17,16 @@ use banyan_raft::{Group, ProposeError};
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::Instant;
 
-/// Features that every member knows and the cluster does not use yet, with the time since when.
+/// Features that every member supports but that are not enabled yet, each with the time when that was first seen.
 pub(super) type PendingFeatures = BTreeMap<String, Instant>;
 
 impl View {
-    /// Returns true if a feature is in use: every current and future member knows it.
+    /// Returns true if a feature is enabled, so that every current and future member supports it.
     pub fn knows(&self, feature: Feature) -> bool {
         feature.is_in(&self.state.features)
     }
 
-    /// Returns the features that every member knows and the cluster does not use yet.
+    /// Returns the features that every member supports but that are not enabled yet.
     fn ready(&self) -> Vec<v1::Feature> {
         let mut ready = common(&self.state.members);
         ready.retain(|feature| {
@@ -35,13 +35,13 @@ impl View {
         ready
     }
 
-    /// Returns the members that do not know a feature of this name.
+    /// Returns the members that do not support the named feature.
     pub(super) fn lacking<'a>(&'a self, feature: &'a str) -> impl Iterator<Item = &'a v1::NodeInfo> {
         self.state.members.iter().filter(move |member| !Release::from(*member).knows(feature))
     }
 }
 
-/// Returns the features that all of these nodes know.
+/// Returns the features that all of these nodes support.
 pub(super) fn common(members: &[v1::NodeInfo]) -> Vec<v1::Feature> {
     let Some((first, others)) = members.split_first() else { return Vec::new() };
     let is_known = |feature: &&v1::Feature| others.iter().all(|other| has(&other.features, &feature.name));
@@ -54,7 +54,8 @@ impl Directory {
         self.inner.groups.release()
     }
 
-    /// Puts features into use that every member has known for long enough. `has_all_links`: every SCL is in the index of links.
+    /// Enables the features that every member has supported for long enough. `has_all_links` is true if every SCL is in
+    /// the link index.
     pub(super) async fn enable_features(
         &self,
         group: &Group,
@@ -71,7 +72,7 @@ impl Directory {
             return Ok(());
         }
         let names: Vec<&str> = due.iter().map(|feature| feature.name.as_str()).collect();
-        tracing::info!(features = ?names, "every member knows them: the cluster uses them from now on");
+        tracing::info!(features = ?names, "enabling features that every member supports");
         propose(group, Kind::Enable(v1::Features { features: due })).await.map(drop)
     }
 }
@@ -100,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn a_feature_is_due_when_everybody_has_known_it_for_long_enough_without_a_break() {
+    fn a_feature_is_due_once_all_members_have_supported_it_continuously_for_long_enough() {
         let mut known = PendingFeatures::new();
         let begin = Instant::now();
         let mut look = |ready: &[&str], second| {
@@ -109,7 +110,7 @@ mod tests {
             due(ready, &mut known, Duration::from_secs(10), now).len()
         };
         assert_eq!([look(&["a"], 0), look(&["a"], 9), look(&["a"], 10)], [0, 0, 1]);
-        // A member returned to the previous release.
+        // A member was rolled back to the previous release.
         assert_eq!([look(&[], 11), look(&["a", "b"], 12), look(&["a", "b"], 21)], [0, 0, 0]);
         assert_eq!(look(&["a", "b"], 22), 2);
         assert!(
@@ -118,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn members_have_in_common_what_all_of_them_know() {
+    fn common_features_are_those_that_all_members_support() {
         let member = |names: &[&str]| v1::NodeInfo {
             features: names.iter().map(|name| feature(name)).collect(),
             ..Default::default()

@@ -1,25 +1,28 @@
-//! The way of a node into its cluster: it founds one with the other founders, joins one, or knows it from its last run.
+//! Cluster bootstrap: a node initializes a cluster with the other initial members, joins one, or resumes its stored
+//! membership.
 //!
-//! Founders contact each other until all have answered. Each then knows the same set of founders, derives the same
-//! cluster number from it, and stores that number before it starts group 0 with all founders as voters. The first
-//! leader proposes the founding state, which is the same on all founders. Every step may be repeated after a crash.
+//! The initial members contact each other until all have responded. Each then knows the same set of initial members,
+//! derives the same cluster number from it, and stores that number before it starts group 0 with all initial members as
+//! voters. The first leader proposes the initial state, which is the same on all of them. Every step may be repeated
+//! after a crash.
 //!
-//! All nodes may have the same settings: a node that is not listed in `founders` joins through `join`, and so does a
-//! founder that finds an existing cluster, at another founder or through `join`. Without `join` such a founder is
-//! refused.
+//! All nodes may have the same settings: a node that is not listed in `initial_members` joins through `join`, and so
+//! does an initial member that finds an existing cluster, at another initial member or through `join`. Without `join`,
+//! such an initial member is rejected.
 //!
-//! **Why there are never two clusters.** A cluster does nothing before a majority of its founders have stored its
-//! number, and a node stores one number in its life. So if a second cluster becomes active, the majorities of both have
-//! an address in common, at which a founder of the first cluster lost its disk and its replacement founded the second.
-//! The replacement founds only after every listed address has answered it since its start and reported no cluster or
-//! the same one. So the whole first majority has lost its disks, and the first cluster survives at most in members that
-//! joined it. Those are contacted through `join` before anything is founded. An address there that does not answer, or
-//! a name that does not resolve, is waited for, because that node may have been started at the same time; after
-//! [`SILENT_MAX`] it counts as absent. If all members are off while every founder starts with an empty disk, that
-//! cannot be distinguished from a first start.
+//! **Why there are never two clusters.** A cluster does nothing before a quorum of its initial members has stored its
+//! number, and a node stores only one number in its lifetime. If a second cluster becomes active, the two quorums
+//! therefore share an address at which an initial member of the first cluster lost its disk and its replacement
+//! initialized the second. The replacement does so only after every listed address has responded since its start and
+//! reported either no cluster or the same one. So the entire first quorum has lost its disks, and the first cluster
+//! survives at most in members that joined later. Those members are contacted through `join` before anything is
+//! initialized. The node waits for an address in `join` that does not respond, or a name that does not resolve, because
+//! the other node may have been started at the same time; after [`SILENT_MAX`] it counts as absent. If all other
+//! members are down while every initial member starts with an empty disk, that cannot be distinguished from a first
+//! start.
 //!
-//! The worst outcome is a wait: a founder that loses its disk during founding leaves the others with a number that
-//! cannot get a majority any more. They report it in the log, and an operator has to empty them.
+//! The worst outcome is a stall: an initial member that loses its disk during initialization leaves the others with a
+//! cluster number that can no longer reach a quorum. They log this, and an operator has to delete their data.
 
 use super::{
     Config, Directory, DirectoryError, GROUP, NeighbourError, Neighbours, features::common,
@@ -43,65 +46,65 @@ use std::{
 use tokio::{sync::oneshot, time::Instant};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Key of the members with which this node founded the cluster (encoded `DirectoryState`); written before group 0
-/// starts.
+/// Storage key of the members with which this node initialized the cluster (an encoded `DirectoryState`); written
+/// before group 0 starts.
 const FOUNDED: &str = "directory/founded";
-/// Key of the members that this node knew when it joined.
+/// Storage key of the members that this node knew when it joined.
 const JOINED: &str = "directory/joined";
 
 const PAUSE: Duration = Duration::from_millis(300);
-/// Number of rounds without an answer after which a warning is logged.
+/// Number of rounds without a response after which a warning is logged.
 const ROUNDS_TO_WARN: u32 = 10;
-/// Time that founders wait for an address or name in `join` that does not answer or resolve.
+/// Time that initial members wait for an address or name in `join` that does not respond or resolve.
 pub(super) const SILENT_MAX: Duration = Duration::from_secs(10);
 
-/// Number and founders of a cluster.
+/// Number and initial members of a cluster.
 type Founders = (u64, BTreeMap<NodeId, v1::NodeInfo>);
 
-/// The way in which a node without a cluster gets one.
+/// How a node without a cluster obtains one.
 enum ClusterChoice {
-    /// Found the cluster with this number and these founders.
+    /// Initialize the cluster with this number and these initial members.
     Found(u64, BTreeMap<NodeId, v1::NodeInfo>),
     /// Join the cluster with this state, which has admitted the node.
     Join(Box<v1::DirectoryState>),
 }
 
-/// Nodes that answered in one round, by address.
+/// Nodes that responded in one round, by address.
 struct ReachableNodes {
     founders: Vec<(String, v1::NodeInfo)>,
     members: Vec<(String, v1::NodeInfo)>,
-    /// True if an address in `join` did not answer, or a name did not resolve.
+    /// True if an address in `join` did not respond, or a name did not resolve.
     is_anybody_silent: bool,
 }
 
-/// Reason why the cluster could not be founded or joined. Each requires the operator.
+/// Reason why the cluster could not be initialized or joined. Each one requires action by an operator.
 #[derive(Debug, thiserror::Error)]
 pub enum FoundingError {
-    /// The settings name neither founders nor members to join.
-    #[error("this node has no cluster yet: it needs the addresses of the founders, or of members to join")]
+    /// The settings specify neither initial members nor members to join.
+    #[error("this node has no cluster yet: set `initial_members` to initialize one, or `join` to join one")]
     NoCluster,
-    /// Another founder has different founders or settings.
+    /// Another initial member has a different member list or different settings.
     #[error(
-        "the founder at {address} was given another list of founders or other founding settings, or another backup"
+        "the initial member at {address} has different `initial_members`, initial cluster settings or backup: use the same on all initial members"
     )]
     Differs {
-        /// The other founder.
+        /// Address of the other initial member.
         address: String,
     },
-    /// Another founder has a cluster that this node does not belong to.
+    /// Another initial member belongs to a cluster that this node does not belong to.
     #[error(
-        "the founder at {address} belongs to cluster {cluster:016x}, which this node does not: \
-         if this node's data was lost, set `join`, too"
+        "the initial member at {address} belongs to cluster {cluster:016x}, but this node does not: \
+         if this node's data was lost, set `join` too"
     )]
     OtherCluster {
-        /// The other founder.
+        /// Address of the other initial member.
         address: String,
-        /// Its cluster.
+        /// Number of its cluster.
         cluster: u64,
     },
-    /// Two addresses of the list are one node, or two nodes have the same data.
+    /// Two listed addresses belong to the same node, or two nodes have the same data.
     #[error(
-        "{address} and {other} are the same node {node:016x}: one address twice, or a copied data folder"
+        "{address} and {other} are the same node {node:016x}: the node is listed twice, or its data directory was copied"
     )]
     SameNode {
         /// An address.
@@ -111,28 +114,28 @@ pub enum FoundingError {
         /// The node.
         node: u64,
     },
-    /// The cluster refused to admit this node.
-    #[error("{address} refuses this node: {why}")]
+    /// The cluster rejected this node.
+    #[error("{address} rejected this node: {why}")]
     Refused {
-        /// Address of the member that refused.
+        /// Address of the member that rejected the node.
         address: String,
-        /// Why.
+        /// The reason.
         why: String,
     },
 }
 
-/// Returns the cluster's number (0: none) and the members known when this node founded or joined it.
+/// Returns the cluster number (0: none) and the members known when this node initialized or joined the cluster.
 pub(super) fn stored(store: &Store) -> Result<(u64, BTreeMap<NodeId, String>), DirectoryError> {
     let state = stored_state(store)?.unwrap_or_default();
     Ok((state.cluster, addresses(&state)))
 }
 
-/// Returns the state that this node stored when it founded or joined its cluster.
+/// Returns the state that this node stored when it initialized or joined its cluster.
 pub(super) fn stored_state(store: &Store) -> Result<Option<v1::DirectoryState>, DirectoryError> {
     store.meta(FOUNDED).or_else(|| store.meta(JOINED)).map(decode).transpose()
 }
 
-/// Returns true if this node joined its cluster and did not found it.
+/// Returns true if this node joined its cluster instead of initializing it.
 pub(super) fn has_joined(store: &Store) -> bool {
     store.meta(JOINED).is_some()
 }
@@ -146,7 +149,7 @@ fn addresses(state: &v1::DirectoryState) -> BTreeMap<NodeId, String> {
     state.members.iter().map(|member| (NodeId(member.node), member.address.clone())).collect()
 }
 
-/// Returns a digest of the settings that must be the same on every founder; 0 for a node that is no founder.
+/// Returns a digest of the settings that must be the same on every initial member; 0 for any other node.
 fn digest(config: &Config, restored: Option<&v1::Restored>) -> u64 {
     if !config.founds() {
         return 0;
@@ -176,7 +179,7 @@ fn settings(config: &Config, founded_at_ms: i64) -> v1::Settings {
     }
 }
 
-/// Returns the addresses behind `join`, including this node's own, and whether every name resolved.
+/// Resolves the names in `join`. Returns their addresses, including this node's own, and whether every name resolved.
 pub(super) async fn resolved<N: Neighbours>(config: &Config, neighbours: &N) -> (BTreeSet<String>, bool) {
     let answers = join_all(config.join.iter().map(|name| neighbours.resolve(name))).await;
     let mut addresses = BTreeSet::new();
@@ -189,7 +192,7 @@ pub(super) async fn resolved<N: Neighbours>(config: &Config, neighbours: &N) -> 
             }
             Err(error) => {
                 have_all = false;
-                tracing::debug!(error = &error as &dyn Error, "a name has no address yet");
+                tracing::debug!(error = &error as &dyn Error, "cannot resolve a name in `join` yet");
             }
         }
     }
@@ -197,7 +200,7 @@ pub(super) async fn resolved<N: Neighbours>(config: &Config, neighbours: &N) -> 
 }
 
 impl Directory {
-    /// Waits until this node has a cluster. Returns the founders if this node is one of them.
+    /// Waits until this node has a cluster. Returns the initial members if this node is one of them.
     pub(super) async fn enter<N: Neighbours>(
         &self,
         neighbours: &N,
@@ -236,16 +239,16 @@ impl Directory {
             ..Default::default()
         });
         self.remember(FOUNDED, state).await?;
-        tracing::info!(cluster = number(cluster), founders = founders.len(), "founding a cluster");
+        tracing::info!(cluster = number(cluster), founders = founders.len(), "initializing a new cluster");
         Ok(founders)
     }
 
-    /// Returns the digest of the settings that must be the same on every founder.
+    /// Returns the digest of the settings that must be the same on every initial member.
     pub(super) fn founding_digest(&self) -> u64 {
         digest(&self.inner.config, self.inner.restore.from.as_ref())
     }
 
-    /// Contacts founders and members until there is a cluster that this node can found or join.
+    /// Contacts initial members and other members until this node can initialize or join a cluster.
     async fn found_or_join<N: Neighbours>(&self, neighbours: &N) -> Result<ClusterChoice, DirectoryError> {
         let config = &self.inner.config;
         let founds = config.founds();
@@ -256,15 +259,15 @@ impl Directory {
                 FoundingError::NoCluster.into()
             } else {
                 DirectoryError::Config {
-                    setting: "founders",
-                    why: "must contain this node's own address, written the same, unless join is set"
+                    setting: "initial_members",
+                    why: "must contain this node's own address, spelled identically, unless `join` is set"
                         .to_owned(),
                 }
             });
         }
         let start = Instant::now();
         let mut is_backup_checked = false;
-        // The last answer of each founder.
+        // The latest response of each initial member.
         let mut infos: BTreeMap<String, v1::NodeInfo> =
             BTreeMap::from([(config.address.clone(), self.info())]);
         for round in 1_u32.. {
@@ -275,14 +278,15 @@ impl Directory {
                 if founds && info.founding != self.founding_digest() {
                     match info.cluster {
                         0 => return Err(FoundingError::Differs { address }.into()),
-                        // A node that has a cluster no longer needs the settings of its founding: it may run with others.
+                        // A node that has a cluster no longer needs its initial settings, and may run with different
+                        // ones.
                         cluster if !joins => {
                             return Err(FoundingError::OtherCluster { address, cluster }.into());
                         }
                         _ => {}
                     }
                 }
-                // The listed address is the one that all founders were given, and the one that reached the node.
+                // Use the listed address: all initial members were given it, and it has reached the node.
                 infos.insert(address.clone(), v1::NodeInfo { address, ..info });
             }
             let members_known = infos.iter().map(|(address, info)| (address.clone(), info.cluster));
@@ -293,7 +297,7 @@ impl Directory {
             let is_complete = founds && infos.len() == config.founders.len();
             let founding = is_complete.then(|| self.founding(&infos)).transpose()?;
             if let Some((cluster, _)) = &founding {
-                // A founder of the same cluster may be further ahead than this node.
+                // Another initial member of the same cluster may be ahead of this node.
                 clusters.retain(|_, other| other != cluster);
             }
             if joins {
@@ -315,7 +319,7 @@ impl Directory {
             if let Some((cluster, founders)) = founding
                 && clusters.is_empty()
             {
-                // A founder that has already begun has done this waiting.
+                // An initial member that has already stored the cluster number has done this wait.
                 let is_begun = founders.values().any(|founder| founder.cluster == cluster);
                 if is_begun || !is_anybody_silent || start.elapsed() >= SILENT_MAX {
                     return Ok(ClusterChoice::Found(cluster, founders));
@@ -326,7 +330,7 @@ impl Directory {
         Err(FoundingError::NoCluster.into())
     }
 
-    /// Contacts the other founders, and every address behind `join`, once.
+    /// Contacts the other initial members, and every address that `join` resolves to, once.
     async fn contact_nodes<N: Neighbours>(&self, neighbours: &N, is_late: bool) -> ReachableNodes {
         let config = &self.inner.config;
         let others = config.founders.iter().filter(|founder| **founder != config.address).cloned();
@@ -342,7 +346,7 @@ impl Directory {
                     if is_late {
                         tracing::warn!(
                             error = &error as &dyn Error,
-                            "founder or member has not answered yet"
+                            "waiting for an initial member or a node in `join` to respond"
                         );
                     }
                     None
@@ -353,7 +357,7 @@ impl Directory {
         ReachableNodes { founders: answers(founders), members: answers(members), is_anybody_silent }
     }
 
-    /// Contacts these addresses, all at once.
+    /// Contacts these addresses concurrently.
     async fn ask_all<N: Neighbours>(
         &self,
         neighbours: &N,
@@ -366,7 +370,7 @@ impl Directory {
         join_all(addresses.into_iter().map(ask)).await
     }
 
-    /// Asks members of a running cluster to admit this node. `None` if no member could do it now.
+    /// Asks members of a running cluster to admit this node. Returns `None` if no member can do so now.
     async fn join_any<N: Neighbours>(
         &self,
         neighbours: &N,
@@ -377,7 +381,7 @@ impl Directory {
             match self.join_at(neighbours, address).await {
                 Ok(joined) => return joined.map(Some),
                 Err(error) if is_late => {
-                    tracing::warn!(error = &error as &dyn Error, "not joined yet");
+                    tracing::warn!(error = &error as &dyn Error, "cannot join the cluster yet");
                 }
                 Err(_) => {}
             }
@@ -385,7 +389,7 @@ impl Directory {
         Ok(None)
     }
 
-    /// Returns the cluster that these founders form, with its number.
+    /// Returns the cluster that these initial members form, with its number.
     fn founding(&self, met: &BTreeMap<String, v1::NodeInfo>) -> Result<Founders, FoundingError> {
         let mut founders: BTreeMap<NodeId, v1::NodeInfo> = BTreeMap::new();
         for (address, info) in met {
@@ -439,7 +443,8 @@ impl Directory {
         Ok(())
     }
 
-    /// Proposes the founding state whenever this node leads, until there is a state. Never returns after that.
+    /// Proposes the initial state whenever this node leads, until there is a state. After that, the future never
+    /// completes.
     pub(super) async fn propose_founding(
         &self,
         group: &Group,
@@ -451,7 +456,7 @@ impl Directory {
             if leadership.borrow_and_update().ready {
                 let command = v1::directory_command::Kind::Found(self.founding_state(&founders)?);
                 if let Err(error) = propose(group, command).await {
-                    tracing::debug!(error = &error as &dyn std::error::Error, "founding not proposed");
+                    tracing::debug!(error = &error as &dyn std::error::Error, "failed to propose the initial cluster state");
                     tokio::time::sleep(PAUSE).await;
                 }
                 continue;
@@ -488,8 +493,8 @@ impl Directory {
     }
 }
 
-/// Proposes a command to group 0 and waits until it is applied. Returns whether it changed the directory; it has no
-/// effect if a conflicting change was committed first.
+/// Proposes a command to group 0 and waits until it is applied. Returns whether it changed the metadata; a command has
+/// no effect if a conflicting change was committed first.
 pub(super) async fn propose(
     group: &Group,
     kind: v1::directory_command::Kind,

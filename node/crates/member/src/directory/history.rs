@@ -1,12 +1,12 @@
-//! The latest changes of the directory, for those who know an earlier state.
+//! Recent metadata changes, for clients that know an earlier state.
 
 use banyan_proto::v1::DirectoryState;
 use std::{collections::VecDeque, sync::Arc};
 
-/// Most members and shards in all changes together: about a megabyte.
+/// Maximum total number of members and shards in the stored changes: about a megabyte.
 const ITEMS_MAX: usize = 20_000;
 
-/// Changes that follow each other.
+/// Consecutive metadata changes.
 #[derive(Debug, Default)]
 pub(super) struct History {
     changes: VecDeque<Arc<DirectoryState>>,
@@ -14,7 +14,7 @@ pub(super) struct History {
 }
 
 impl History {
-    /// Adds the next change. The oldest ones go.
+    /// Appends a change, and evicts the oldest ones if the history is full.
     pub(super) fn add(&mut self, change: DirectoryState) {
         self.items += items(&change);
         self.changes.push_back(Arc::new(change));
@@ -25,14 +25,14 @@ impl History {
         }
     }
 
-    /// Returns the change after a state. `None`: it is too old, or there is none yet.
+    /// Returns the change that follows `epoch`, or `None` if the epoch is too old or has no successor yet.
     pub(super) fn after(&self, epoch: u64) -> Option<Arc<DirectoryState>> {
         let at = self.changes.binary_search_by_key(&epoch, |change| change.changed_since).ok()?;
         self.changes.get(at).cloned()
     }
 }
 
-/// Returns the size of a change; every change counts.
+/// Returns the size of a change, which is at least 1.
 fn items(change: &DirectoryState) -> usize {
     1 + change.members.len() + change.shards.len() + change.gone_members.len() + change.gone_shards.len()
 }
@@ -57,7 +57,7 @@ mod tests {
         let known: Vec<u64> = (0..20).filter(|epoch| history.after(*epoch).is_some()).collect();
         assert_eq!(known, [14, 16, 18]);
         assert_eq!(history.after(16).map(|change| change.epoch), Some(18));
-        // Whoever needs this one asks for everything.
+        // A client that needs this oversized change requests the full state instead.
         history.add(change(20, ITEMS_MAX));
         assert!(history.after(20).is_none());
         history.add(change(22, 1));

@@ -1,19 +1,21 @@
-//! Members that leave for good and may return as new ones, as in a StatefulSet that is scaled down and up.
+//! Members that leave permanently and may return as new nodes, as in a StatefulSet that is scaled down and up.
 //!
-//! One entry marks all members that leave, so that none of them receives replicas from another, and they are emptied
-//! like drained members. The directory's leader removes a marked member from the list when it has no replicas left and
-//! has not answered for a while, which means that its machine was taken away.
+//! One entry marks all leaving members, so that none of them receives replicas from another, and they are drained. The
+//! metadata leader removes a marked member from the list once it has no replicas left and has not responded for a
+//! while, which means that its machine was removed.
 //!
-//! If such a node returns with its old folder, it deletes the folder's content and joins as a new node
+//! If such a node returns with its old data directory, it deletes the contents and joins as a new node
 //! ([`was_emptied`]). Before data is deleted, the following must be certain:
 //!
-//! - No other node needs the data. Only `remove` in the directory's log adds a node to the emptied ones, and it has no
-//!   effect while a shard still counts on the node: each group has removed the node through a committed membership
-//!   change, so the other members have everything that it acknowledged. It must not be a voter of the directory either.
-//! - The node was not given up. A node that was lost together with a majority ([`super::recovery`]) may hold data that
-//!   exists nowhere else: it exits, and its folder stays as it is.
-//! - All members agree. After a recovery two directories may have diverged, so all nodes that answer must say the same.
-//! - It stays that way. A removed node is never admitted again under its old ID, and it has not started anything yet.
+//! - No other node needs the data. Only `remove` in the metadata log adds a node to `emptied`, and it has no effect
+//!   while a shard still depends on the node: each group has removed the node through a committed membership change, so
+//!   the other members have everything that it acknowledged. The node must not be a voter of the metadata group either.
+//! - The node was not declared lost. A node that was lost together with a quorum ([`super::recovery`]) may hold data
+//!   that exists nowhere else: it exits, and its data directory is left untouched.
+//! - All members agree. After a recovery, two copies of the metadata may have diverged, so all nodes that respond must
+//!   report the same.
+//! - The decision is final. A removed node is never admitted again under its old ID, and it has not started anything
+//!   yet.
 
 use super::{
     ChangeRefused, Config, Directory, DirectoryError, Neighbours, View,
@@ -27,16 +29,16 @@ use futures_util::future::join_all;
 use std::{collections::BTreeSet, time::Duration};
 use tokio::time::{Instant, sleep};
 
-/// Time without an answer after which a marked member counts as taken away. A process that restarts within this time is
+/// Time without a response after which a marked member counts as gone. A process that restarts within this time is
 /// still marked.
 pub(super) const TAKEN_AWAY_AFTER: Duration = Duration::from_secs(10);
-/// Time that a starting node waits for all answering members to agree that it has left.
+/// Time that a starting node waits for all responding members to agree that it has left.
 const AGREE_WITHIN: Duration = Duration::from_secs(5);
-/// Pause before they are asked again.
+/// Delay before the members are queried again.
 const PAUSE: Duration = Duration::from_millis(300);
 
-/// Returns true if the node of a folder has left its cluster in order and can start again as a new one. Returns false
-/// if that is not certain, if the node has no cluster, or if it has no `join` setting.
+/// Returns true if the node that owns this store has left its cluster gracefully and can start again as a new node.
+/// Returns false if that is not certain, if the node has no cluster, or if it has no `join` setting.
 ///
 /// # Errors
 /// [`DirectoryError::Stored`].
@@ -56,12 +58,12 @@ pub async fn was_emptied<N: Neighbours>(
         let (mut addresses, _) = resolved(config, neighbours).await;
         addresses.extend(config.founders.iter().cloned());
         let answers = join_all(addresses.iter().map(|address| neighbours.emptied(address, question))).await;
-        // A member that does not answer is off or still starting. If all are silent, this node starts, too, and learns
-        // later that it was removed.
+        // A member that does not respond is down or still starting. If none responds, this node starts anyway and
+        // learns later that it was removed.
         let answered = answers.into_iter().filter_map(|answer| match answer {
             Ok(answer) => Some(answer),
             Err(error) => {
-                tracing::debug!(error = &error as &dyn std::error::Error, "a member does not answer");
+                tracing::debug!(error = &error as &dyn std::error::Error, "member did not respond");
                 None
             }
         });
@@ -80,7 +82,7 @@ pub async fn was_emptied<N: Neighbours>(
 }
 
 impl Directory {
-    /// Answers a node that asks whether it has left in order.
+    /// Responds to a node that asks whether it has left gracefully.
     pub fn emptied(&self, question: v1::EmptiedQuestion) -> v1::EmptiedAnswer {
         let v1::EmptiedQuestion { cluster, node } = question;
         let is_emptied = |view: &View| view.state.emptied.contains(&node);
@@ -91,7 +93,7 @@ impl Directory {
         v1::EmptiedAnswer { cluster: self.cluster(), emptied, unsettled }
     }
 
-    /// Marks members as leaving and returns how many replicas they still have. Repeating the request changes nothing.
+    /// Marks members as leaving and returns how many replicas they still have. The request is idempotent.
     ///
     /// # Errors
     /// [`ChangeRefused`]; then nothing has changed.
@@ -112,7 +114,7 @@ impl Directory {
         Ok(nodes.iter().map(has).sum())
     }
 
-    /// Removes a member from the list that has left. `is_away`: whether a member was taken away.
+    /// Removes members that have left from the member list. `is_away` returns whether a member's machine is gone.
     pub(super) async fn remove_departed(
         &self,
         group: &Group,
@@ -123,7 +125,7 @@ impl Directory {
         for node in view.state.leaving.iter().copied().map(NodeId) {
             let is_needed = view.placed().any(|shard| shard.is_on(node)) || votes(&status, node);
             if !is_needed && is_away(node) {
-                tracing::info!(node = node.0, "a member has left: it is taken off the list");
+                tracing::info!(node = node.0, "removing a member that has left the cluster");
                 propose(group, Kind::Remove(v1::RemoveMember { node: node.0 })).await?;
             }
         }

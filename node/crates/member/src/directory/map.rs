@@ -1,30 +1,30 @@
-//! The directory's state, and the map derived from it.
+//! The cluster metadata, and the map derived from it.
 
 use banyan_client::Map;
 use banyan_model::placement::{NodeId, Shard};
 use banyan_proto::{convert::ConversionError, v1};
 
-/// The directory at one epoch.
+/// The cluster metadata at one epoch.
 #[derive(Debug, Clone, PartialEq)]
 pub struct View {
     /// The state as stored and sent.
     pub state: v1::DirectoryState,
-    /// The state in usable form: members, shards, names of the SCL.
+    /// The parsed state: members, shards, and the SCL's names.
     pub map: Map,
 }
 
 impl View {
-    /// Returns everything whose replicas the directory places: all shards and the keys' group.
+    /// Returns all groups whose replicas are placed on nodes: the shards and the key group.
     pub fn placed(&self) -> impl Iterator<Item = &Shard> {
         self.map.shards.shards.iter().chain(&self.map.keys)
     }
 
-    /// Returns the shards, and the keys' group, of which a node may have a replica.
+    /// Returns the shards, and the key group, of which a node may have a replica.
     pub(super) fn placed_on(&self, node: NodeId) -> impl Iterator<Item = &Shard> {
         self.placed().filter(move |shard| shard.is_on(node) || shard.former.contains(&node))
     }
 
-    /// Returns true while a shard is not yet at its assigned place or a member is being drained.
+    /// Returns true while a shard is being moved, split or merged, or a member is being drained.
     pub fn is_changing(&self) -> bool {
         let is_changing = |shard: &Shard| shard.moving || !shard.former.is_empty() || shard.split.is_some();
         !self.state.draining.is_empty() || !self.state.merges.is_empty() || self.placed().any(is_changing)

@@ -1,18 +1,19 @@
-//! Merging of two shards: the one above another goes into it, with all its slots. The data below them does not move.
+//! Shard merges: the upper of two adjacent shards is merged into the lower one, with all its slots. The data in those
+//! slots does not move.
 //!
 //! | step | actor | action |
 //! | --- | --- | --- |
-//! | 1 | directory's leader | commits the plan, and moves the upper shard to the nodes of the lower one |
+//! | 1 | metadata leader | commits the plan, and moves the upper shard to the nodes of the lower one |
 //! | 2 | upper shard's leader | logs that the shard is closed; every node reports when that is on disk |
-//! | 3 | directory's leader | gives the slots to the lower shard (`merge`), or gives up (`cancel_merge`) |
-//! | 4 | lower shard's leader | takes over the upper one's own records in small steps, and with the last of them the slots |
-//! | 5 | each node | removes what is left of the upper shard |
+//! | 3 | metadata leader | gives the slots to the lower shard (`merge`), or cancels (`cancel_merge`) |
+//! | 4 | lower shard's leader | takes over the upper shard's own records in small steps, and the slots in the last step |
+//! | 5 | each node | removes the upper shard's remaining data |
 //!
-//! All lasting state is in the logs and the directory, so the next leader can continue. From step 2 until the end of
-//! step 4, requests for the slots wait.
+//! All durable state is in the logs and the cluster metadata, so the next leader can resume. From step 2 until the end
+//! of step 4, requests for the slots wait.
 //!
-//! Invariants: both shards stay where they are while the upper one is closed; after step 3 nobody opens it again; a node
-//! keeps its closed replica until its replica of the lower shard has everything on disk.
+//! Invariants: neither shard moves while the upper shard is closed; after step 3 the upper shard is never reopened; a
+//! node keeps its closed replica until its replica of the lower shard has everything on disk.
 
 use super::{Directory, DirectoryError, Neighbours, View, founding::propose};
 use banyan_model::placement::{NodeId, Shard, ShardId, is_split};
@@ -33,18 +34,18 @@ mod steps;
 #[cfg(test)]
 mod tests;
 
-/// Interval of the rounds, and while requests wait for one.
+/// Interval between rounds, and the shorter interval while requests wait for a merge.
 const PERIOD: Duration = Duration::from_millis(500);
 const LOOK: Duration = Duration::from_millis(20);
-/// Time after which a merge that cannot go on is given up, so that the upper shard answers again.
+/// Time after which a stalled merge is canceled, so that the upper shard serves requests again.
 const GIVEN_UP_AFTER: Duration = Duration::from_secs(10);
-/// Maximum number of members asked at once.
+/// Maximum number of members queried concurrently.
 const ASKED_MAX: usize = 16;
 
-/// The replicas of some members, by group. A member that does not answer is missing.
+/// The replicas of some members, by group. Members that did not respond are absent.
 type Reports = BTreeMap<NodeId, BTreeMap<u64, v1::ReplicaReport>>;
 
-/// Returns true if a shard goes into another one, or another one into it.
+/// Returns true if a shard is the source or the target of a merge.
 pub(super) fn is_merging(merges: &[v1::Merge], shard: ShardId) -> bool {
     merges.iter().any(|merge| [merge.shard, merge.into].contains(&shard.0))
 }
@@ -52,7 +53,7 @@ pub(super) fn is_merging(merges: &[v1::Merge], shard: ShardId) -> bool {
 /// Returns the merge of a shard into the one below it.
 ///
 /// # Errors
-/// The reason why it is not possible now, and what to do instead.
+/// The reason why the merge is not possible now, with the remedy.
 pub(super) fn planned(state: &v1::DirectoryState, shards: &[Shard], shard: u64) -> Result<v1::Merge, String> {
     let at = shards.iter().position(|one| one.id.0 == shard);
     let at = at.ok_or_else(|| format!("there is no shard {shard}"))?;
@@ -60,20 +61,20 @@ pub(super) fn planned(state: &v1::DirectoryState, shards: &[Shard], shard: u64) 
         ([.., lower], [upper, ..]) => (lower, upper),
         (_, [_, next, ..]) => {
             let next = next.id.0;
-            return Err(format!("shard {shard} has the first slots: merge shard {next}, which goes into it"));
+            return Err(format!("shard {shard} has the lowest slots, so there is no shard to merge it into: merge shard {next} instead"));
         }
-        _ => return Err(format!("shard {shard} is the only one")),
+        _ => return Err(format!("shard {shard} is the only shard and cannot be merged")),
     };
     for one in [lower, upper] {
         let id = one.id.0;
         if is_merging(&state.merges, one.id) {
-            return Err(format!("shard {id} is being merged: wait until that is over"));
+            return Err(format!("shard {id} is being merged: wait until the merge has finished"));
         }
         if is_split(shards, one) {
-            return Err(format!("shard {id} is being split: wait until that is over"));
+            return Err(format!("shard {id} is being split: wait until the split has finished"));
         }
         if one.moving || !one.leaving.is_empty() {
-            return Err(format!("shard {id} is moving: wait until it has arrived"));
+            return Err(format!("shard {id} is moving: wait until the move has finished"));
         }
     }
     Ok(v1::Merge {
@@ -86,7 +87,7 @@ pub(super) fn planned(state: &v1::DirectoryState, shards: &[Shard], shard: u64) 
     })
 }
 
-/// Returns the directory's state with a planned merge, if it is still possible.
+/// Returns the metadata with a planned merge, if the merge is still possible.
 pub(super) fn plan(mut state: v1::DirectoryState, wanted: &v1::Merge) -> v1::DirectoryState {
     let shards: Vec<Shard> = state.shards.iter().map(Shard::from).collect();
     if let Ok(merge) = planned(&state, &shards, wanted.shard)
@@ -98,7 +99,7 @@ pub(super) fn plan(mut state: v1::DirectoryState, wanted: &v1::Merge) -> v1::Dir
     state
 }
 
-/// Returns the upper and the lower shard of a planned merge if both are on the same nodes, and stay there.
+/// Returns the upper and the lower shard of a planned merge if both are on the same nodes and neither is moving.
 fn settled<'a>(shards: &'a [Shard], merge: &v1::Merge) -> Option<(&'a Shard, &'a Shard)> {
     let at = shards.iter().position(|shard| shard.id.0 == merge.shard)?;
     let upper = &shards[at];
@@ -108,7 +109,7 @@ fn settled<'a>(shards: &'a [Shard], merge: &v1::Merge) -> Option<(&'a Shard, &'a
     (is_still(upper) && is_still(lower) && nodes(upper) == nodes(lower)).then_some((upper, lower))
 }
 
-/// Returns the directory's state after the lower shard has received the slots.
+/// Returns the metadata after the lower shard has received the slots.
 pub(super) fn merge(mut state: v1::DirectoryState, merge: &v1::Merge) -> v1::DirectoryState {
     let shards: Vec<Shard> = state.shards.iter().map(Shard::from).collect();
     let is_planned = |one: &&mut v1::Merge| is_same(one, merge) && one.nodes.is_empty();
@@ -121,7 +122,7 @@ pub(super) fn merge(mut state: v1::DirectoryState, merge: &v1::Merge) -> v1::Dir
         if shard.shard == lower.id.0 {
             shard.last_slot = upper.last.0;
         }
-        // Those that had the slots of the upper shard before it may still have a replica that is behind.
+        // Earlier owners of the upper shard's slots may still have a lagging replica.
         if let (true, Some(parent)) = (shard.parent == upper.id.0, upper.parent) {
             shard.parent = parent.0;
         }
@@ -130,7 +131,7 @@ pub(super) fn merge(mut state: v1::DirectoryState, merge: &v1::Merge) -> v1::Dir
     state
 }
 
-/// Returns the directory's state after a merge has come to its end on all nodes but those named.
+/// Returns the metadata after a merge has finished on all nodes except those in `merge.nodes`.
 pub(super) fn end(mut state: v1::DirectoryState, merge: &v1::Merge) -> v1::DirectoryState {
     let Some(at) = state.merges.iter().position(|one| is_same(one, merge) && !one.nodes.is_empty()) else {
         return state;
@@ -145,7 +146,7 @@ pub(super) fn end(mut state: v1::DirectoryState, merge: &v1::Merge) -> v1::Direc
     state
 }
 
-/// Returns the directory's state without a planned merge. One that has taken place stays.
+/// Returns the metadata without a planned merge. A merge that has already taken place is not undone.
 pub(super) fn cancel(mut state: v1::DirectoryState, merge: &v1::Merge) -> v1::DirectoryState {
     let before = state.merges.len();
     state.merges.retain(|one| !is_same(one, merge) || !one.nodes.is_empty());
@@ -157,7 +158,7 @@ fn is_same(one: &v1::Merge, other: &v1::Merge) -> bool {
     (one.shard, one.since) == (other.shard, other.since)
 }
 
-/// Returns the merges after members were lost for good: what was planned with them is given up.
+/// Returns the merges that remain after members were permanently lost. Merges that were only planned are canceled.
 pub(super) fn without(merges: Vec<v1::Merge>, lost_nodes: &BTreeSet<NodeId>) -> Vec<v1::Merge> {
     let left = merges.into_iter().map(|mut merge| {
         merge.nodes.retain(|node| !lost_nodes.contains(&NodeId(*node)));
@@ -167,7 +168,7 @@ pub(super) fn without(merges: Vec<v1::Merge>, lost_nodes: &BTreeSet<NodeId>) -> 
 }
 
 impl Directory {
-    /// Leads the merges whenever this node leads the directory.
+    /// Coordinates merges whenever this node is the metadata leader.
     pub(super) async fn lead_merges<N: Neighbours>(
         &self,
         group: &Group,
@@ -175,7 +176,7 @@ impl Directory {
     ) -> Result<Infallible, DirectoryError> {
         let mut views = self.views();
         let mut leadership = group.leadership();
-        // For each merge: since when it could be over.
+        // Start of each merge's timeout.
         let mut waits = BTreeMap::<u64, Instant>::new();
         loop {
             let view = views.borrow_and_update().clone().filter(|view| !view.state.merges.is_empty());
@@ -206,14 +207,14 @@ impl Directory {
                 let is_overdue = since.elapsed() > GIVEN_UP_AFTER;
                 let Some(command) = next_command(&view, merge, &reports, is_overdue) else { continue };
                 if let Err(error) = propose(group, command).await {
-                    tracing::debug!(error = &error as &dyn Error, "a merge goes on later");
+                    tracing::debug!(error = &error as &dyn Error, "failed to propose a merge step; will retry");
                 }
             }
             sleep(pause).await;
         }
     }
 
-    /// Asks these members for their replicas.
+    /// Queries these members for their replicas.
     async fn reports_of<N: Neighbours>(
         &self,
         view: &View,
@@ -230,7 +231,7 @@ impl Directory {
                 Ok(reply) if reply.node == node.0 => Some((node, reply.replicas)),
                 Ok(_) => None,
                 Err(error) => {
-                    tracing::debug!(error = &error as &dyn Error, "a member does not answer");
+                    tracing::debug!(error = &error as &dyn Error, "member did not respond");
                     None
                 }
             }
@@ -255,7 +256,7 @@ fn concerned(shards: &[Shard], merge: &v1::Merge) -> BTreeSet<NodeId> {
     merging.flat_map(|shard| &shard.replicas).copied().collect()
 }
 
-/// Returns the command that continues a merge, if it can go on.
+/// Returns the next command of a merge, if the merge can proceed.
 fn next_command(view: &View, merge: &v1::Merge, reports: &Reports, is_overdue: bool) -> Option<Kind> {
     let replica = |node: &u64| reports.get(&NodeId(*node)).map(|replicas| replicas.get(&merge.shard));
     if !merge.nodes.is_empty() {
@@ -267,7 +268,7 @@ fn next_command(view: &View, merge: &v1::Merge, reports: &Reports, is_overdue: b
                 shard = merge.shard,
                 into = merge.into,
                 left = nodes.len(),
-                "nodes are rid of a merged shard"
+                "nodes removed their replicas of a merged shard"
             );
             Kind::EndMerge(v1::Merge { nodes, ..merge.clone() })
         });
@@ -278,7 +279,7 @@ fn next_command(view: &View, merge: &v1::Merge, reports: &Reports, is_overdue: b
         tracing::warn!(
             shard = merge.shard,
             into = merge.into,
-            "a merge is given up: a replica is away or behind"
+            "canceling a shard merge: a replica is unreachable or lagging"
         );
         return Some(Kind::CancelMerge(merge.clone()));
     };
@@ -287,7 +288,7 @@ fn next_command(view: &View, merge: &v1::Merge, reports: &Reports, is_overdue: b
             replica(&node.0).flatten().is_some_and(|report| report.closed_since == merge.since)
         };
         return upper.replicas.iter().all(is_closed).then(|| {
-            tracing::info!(shard = merge.shard, into = merge.into, "a shard goes into another one");
+            tracing::info!(shard = merge.shard, into = merge.into, "merging shards");
             Kind::Merge(merge.clone())
         });
     }

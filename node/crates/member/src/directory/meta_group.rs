@@ -1,4 +1,4 @@
-//! The replica of group 0: applies the directory's commands and publishes the resulting state.
+//! The replica of group 0: applies metadata commands and publishes the resulting state.
 
 use super::{DirectoryError, View, history::History, leave, merge, records, split};
 use banyan_model::placement::{NodeId, Shard};
@@ -19,13 +19,13 @@ use std::{
 use tokio::sync::watch;
 use v1::directory_command::Kind;
 
-/// Amount by which the epoch is increased when members are given up. The newest changes may be lost with those members,
-/// and a client that has seen them, such as an edge, would otherwise take this state for an older one.
+/// Amount by which the epoch is increased when members are declared lost. The newest changes may be lost with those
+/// members, and a client that has seen them, such as an edge, would otherwise mistake this state for an older one.
 const EPOCHS_LOST_MAX: u64 = 1 << 20;
 
-/// Answer to a command that changed the directory. Only the proposer receives it.
+/// Result of a command that changed the metadata. Only the proposer receives it.
 pub(super) const CHANGED: &[u8] = &[1];
-/// Answer to a command that is based on an outdated state or requests the current one.
+/// Result of a command that is based on an outdated state or requests the current state.
 const UNCHANGED: &[u8] = &[];
 
 pub(super) struct MetaGroup {
@@ -58,7 +58,7 @@ impl MetaGroup {
         self.views.subscribe()
     }
 
-    /// Returns the change after a state. `None`: it is too old, or there is none yet.
+    /// Returns the change that follows `epoch`, or `None` if the epoch is too old or has no successor yet.
     pub(super) fn change_after(&self, epoch: u64) -> Option<Arc<v1::DirectoryState>> {
         self.history.lock().after(epoch)
     }
@@ -118,7 +118,7 @@ impl Replica for MetaGroup {
                 *self.unreadable.lock() = Some(error.to_string());
                 tracing::error!(
                     error = &error as &dyn std::error::Error,
-                    "received directory cannot be read"
+                    "cannot read the received cluster metadata"
                 );
             }
         }
@@ -131,7 +131,7 @@ fn epoch(view: &Option<Arc<View>>) -> Option<u64> {
 
 fn read(state: &GroupState, release: &Release) -> Result<Option<Arc<View>>, DirectoryError> {
     let stored =
-        |error: ConversionError| DirectoryError::Stored { what: "directory", why: error.to_string() };
+        |error: ConversionError| DirectoryError::Stored { what: "cluster metadata", why: error.to_string() };
     let state = records::read(state, release)?;
     Ok(state.map(View::try_from).transpose().map_err(stored)?.map(Arc::new))
 }
@@ -144,7 +144,7 @@ fn apply(
     let command = whole::<v1::DirectoryCommand>("directory command", command)?;
     let kind = command.kind.ok_or(ConversionError::Missing("directory command"))?;
     Ok(match (state, kind) {
-        // Every founder that leads before the first founding is applied may have proposed it.
+        // Every initial member that leads before the first `Found` is applied may have proposed one.
         (None, Kind::Found(found)) => Some(v1::DirectoryState { epoch: 1, ..found }),
         (founded @ Some(_), Kind::Found(_)) => founded,
         // Without a cluster there are no members.
@@ -176,7 +176,7 @@ fn apply(
         (Some(state), Kind::Merge(planned)) => Some(merge::merge(state, &planned)),
         (Some(state), Kind::EndMerge(merge)) => Some(merge::end(state, &merge)),
         (Some(state), Kind::CancelMerge(planned)) => Some(merge::cancel(state, &planned)),
-        // Every node that leads before the first founding is applied may have proposed it.
+        // Every node that leads before the first `FoundKeys` is applied may have proposed one.
         (Some(state), Kind::FoundKeys(_)) if state.keys.is_some() => Some(state),
         (Some(state), Kind::FoundKeys(keys)) => {
             Some(v1::DirectoryState { epoch: state.epoch + 1, keys: Some(keys), ..state })
@@ -242,7 +242,7 @@ fn apply(
     })
 }
 
-/// Changes the placement of every shard that is placed as the proposer believed.
+/// Changes the placement of every shard whose current placement matches the proposer's expectation.
 fn place_many(mut state: v1::DirectoryState, changes: Vec<v1::PlaceShard>) -> v1::DirectoryState {
     let shards = state.shards.iter_mut().chain(&mut state.keys);
     let mut shards: BTreeMap<u64, &mut v1::ShardInfo> = shards.map(|shard| (shard.shard, shard)).collect();
@@ -283,7 +283,7 @@ fn give_up(mut state: v1::DirectoryState, nodes: &[u64]) -> v1::DirectoryState {
     state
 }
 
-/// Returns true if both have the same slots; a change of placement must not change them.
+/// Returns true if both entries have the same slots; a placement change must not alter them.
 fn same_slots(one: &v1::ShardInfo, other: &v1::ShardInfo) -> bool {
     let slots = |shard: &v1::ShardInfo| (shard.shard, shard.first_slot, shard.last_slot);
     slots(one) == slots(other)
@@ -304,7 +304,7 @@ mod tests {
         v1::NodeInfo { node, features, ..Default::default() }
     }
 
-    /// Returns the features in use after a command, and the members.
+    /// Returns the enabled features and the members after a command.
     fn after(state: &v1::DirectoryState, kind: Kind) -> (Vec<String>, Vec<u64>) {
         let command = v1::DirectoryCommand { kind: Some(kind) }.encode_to_vec().into();
         let next = apply(Some(state.clone()), command).expect("a command of ours").expect("founded");
@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn who_leaves_gets_nothing_and_only_who_had_nothing_may_be_forgotten() {
+    fn leaving_members_get_no_replicas_and_only_empty_members_count_as_emptied() {
         let shard =
             |replicas: &[u64]| v1::ShardInfo { shard: 7, replicas: replicas.to_vec(), ..Default::default() };
         let state = v1::DirectoryState {
@@ -356,7 +356,7 @@ mod tests {
         assert_eq!(
             lists(&[leave(), lost]),
             [none(), none(), vec![4, 5], none()],
-            "they may know what nobody else does"
+            "lost members may hold the only copy of some data"
         );
 
         let replicas = |kinds: &[Kind]| state_after(&state, kinds).shards[0].replicas.clone();
@@ -369,7 +369,7 @@ mod tests {
         assert_eq!(
             replicas(&[leave(), place(&[4, 1, 3])]),
             [4, 1, 3],
-            "what one has it need not lose at once"
+            "a leaving member may keep an existing replica for now"
         );
     }
 
@@ -405,7 +405,7 @@ mod tests {
     }
 
     #[test]
-    fn every_member_knows_what_is_in_use_whoever_asks_for_what() {
+    fn no_command_leaves_a_member_without_an_enabled_feature() {
         let state = v1::DirectoryState {
             members: vec![member(1, &["a", "b", "c"]), member(2, &["a", "b"])],
             features: vec![feature("a")],

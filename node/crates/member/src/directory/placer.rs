@@ -1,8 +1,8 @@
-//! The placement loop of the directory's leader: in each round it asks every member for the state of its replicas, and
-//! commits in one entry which moves have completed and which ones begin.
+//! The metadata leader's placement loop: in each round it queries every member for the state of its replicas, and
+//! commits in one entry which moves have completed and which ones start.
 //!
-//! It only observes, plans and proposes; the nodes concerned carry out the changes ([`super::tend`],
-//! [`super::shards`]). All lasting state is in the directory, so the next leader can continue.
+//! The loop only observes, plans and proposes; the affected nodes execute the changes (`super::reconcile`,
+//! [`super::shards`]). All durable state is in the cluster metadata, so the next leader can resume.
 //!
 //! Invariants: a shard counts as moved only when its leader reports the new members and the change is committed; a node
 //! that lost a replica gets one of the same shard again only after it has removed the old one.
@@ -36,36 +36,36 @@ use tokio::{
 #[cfg(test)]
 mod tests;
 
-/// Interval of the rounds while a shard is moving.
+/// Interval between rounds while a shard is moving.
 const PERIOD: Duration = Duration::from_secs(1);
-/// Interval at other times, unless the directory changes.
+/// Interval at other times, unless the metadata changes.
 const IDLE_PERIOD: Duration = Duration::from_secs(5);
-/// Maximum number of members asked at once.
+/// Maximum number of members queried concurrently.
 const ASKED_MAX: usize = 16;
-/// Time after which a member that has not answered no longer counts among them. If each kept its place until the time
-/// limit, a round would take a minute while a zone of 300 nodes is silent.
+/// Time after which a pending query stops counting toward that limit. If each query kept its permit until the timeout,
+/// a round would take a minute while a zone of 300 nodes is unresponsive.
 const SLOW_AFTER: Duration = Duration::from_millis(50);
 /// Maximum number of shards placed by one entry, which keeps it below a MiB.
 const PLACED_MAX: usize = 2_048;
-/// Number of voters of the directory, if there are enough members.
+/// Number of voters in the metadata group, if there are enough members.
 const VOTERS: usize = 3;
 
-/// Answers of the members in the last round.
+/// The members' responses in the last round.
 #[derive(Default)]
 struct MemberReports {
     /// The replicas of each member, by group.
     answers: BTreeMap<NodeId, BTreeMap<u64, v1::ReplicaReport>>,
     /// Members that should not lead.
     unwell: BTreeSet<NodeId>,
-    /// Time of the last answer of each member, or the time when this node began to ask.
+    /// Time of each member's last response, or the time when this node started querying it.
     last: BTreeMap<NodeId, Instant>,
     wanted: split::SplitPlanner,
-    /// Features that may be put into use soon.
+    /// Features that may be enabled soon.
     pending_features: PendingFeatures,
 }
 
 impl Directory {
-    /// Places shards whenever this node leads the directory.
+    /// Places shards whenever this node is the metadata leader.
     pub(super) async fn place_shards<N: Neighbours>(
         &self,
         group: &Group,
@@ -87,16 +87,16 @@ impl Directory {
             if let Some(view) = view {
                 self.ask_members(&view, neighbours, &mut reports).await;
                 if let Err(error) = self.place(group, &mut reports).await {
-                    tracing::debug!(error = &error as &dyn Error, "placement not proposed");
+                    tracing::debug!(error = &error as &dyn Error, "failed to propose shard placements");
                 }
                 if let Err(error) = self.remove_departed(group, |node| reports.is_away(node)).await {
-                    tracing::debug!(error = &error as &dyn Error, "nobody is taken off the list");
+                    tracing::debug!(error = &error as &dyn Error, "failed to remove departed members");
                 }
                 if let Err(error) = self
                     .enable_features(group, reports.have_all_links(&view), &mut reports.pending_features)
                     .await
                 {
-                    tracing::debug!(error = &error as &dyn Error, "features not proposed");
+                    tracing::debug!(error = &error as &dyn Error, "failed to propose enabling features");
                 }
                 self.tend_directory(&view, &self.directory_voters(group, &view, &reports)).await;
             }
@@ -110,7 +110,7 @@ impl Directory {
         }
     }
 
-    /// Asks all members once.
+    /// Queries all members once.
     async fn ask_members<N: Neighbours>(&self, view: &View, neighbours: &N, reports: &mut MemberReports) {
         let me = self.node();
         let others = view.map.members.iter().filter(|(node, _)| **node != me);
@@ -141,10 +141,10 @@ impl Directory {
         let mine = (self.reply(), clock::now(), clock::now());
         for (node, answer) in answers.into_iter().chain([(me, Ok(mine))]) {
             match answer {
-                // A replacement node may have the address of a lost one; its answer does not count for the lost node.
+                // A replacement node may have the address of a lost one; its response does not count for the lost node.
                 Ok((reply, ..)) if reply.node != 0 && reply.node != node.0 => {}
                 Ok((reply, asked_at, answered)) => {
-                    // An older release does not say.
+                    // Older releases do not report their clock.
                     if reply.clock_ms != 0 && node != me {
                         clocks.insert(node, ahead_of_mine(asked_at, reply.clock_ms, answered));
                     }
@@ -154,14 +154,14 @@ impl Directory {
                         reports.unwell.insert(node);
                     }
                 }
-                Err(error) => tracing::debug!(error = &error as &dyn Error, "a member does not answer"),
+                Err(error) => tracing::debug!(error = &error as &dyn Error, "member did not respond"),
             }
         }
         reports.last.extend(reports.answers.keys().map(|node| (*node, now)));
         self.compare_clocks(&clocks);
     }
 
-    /// Proposes what a round changes: splits that are ready, completed moves and the next ones, and further splits.
+    /// Proposes the changes of one round: splits that are ready, completed and new moves, and new splits.
     async fn place(
         &self,
         group: &Group,
@@ -175,12 +175,12 @@ impl Directory {
         }
         let splits = reports.ready(&view);
         for split in &splits {
-            tracing::info!(shard = split.shard, new = split.child, at = split.at, "a shard is split");
+            tracing::info!(shard = split.shard, new = split.child, at = split.at, "splitting a shard");
             propose(group, Kind::Part(*split)).await?;
         }
         if let Some(last) = splits.last() {
-            // Propose it once more, without an effect: the next entry tells the other replicas that the first one
-            // is committed.
+            // Propose the last split again as a no-op: the next entry tells the other replicas that the first one is
+            // committed.
             propose(group, Kind::Part(*last)).await?;
         }
         for placements in self.placements(&view, reports) {
@@ -194,7 +194,7 @@ impl Directory {
         }
     }
 
-    /// Returns the commands that record completed moves and begin those of the plan.
+    /// Returns the commands that record completed moves and start planned ones.
     fn placements(&self, view: &View, reports: &MemberReports) -> Vec<Kind> {
         let leaders = reports.leaders();
         let arrived = |shard: &Shard| {
@@ -220,7 +220,7 @@ impl Directory {
                     replicas = names(to.replicas.iter().copied()),
                     leaving = names(to.leaving.iter().copied()),
                     moving = to.moving,
-                    "places a shard"
+                    "changing a shard's placement"
                 );
                 v1::PlaceShard { from: Some(from.into()), to: Some(to.into()) }
             })
@@ -259,7 +259,7 @@ impl Directory {
             tracing::info!(
                 shard = split.shard,
                 new = split.child,
-                "a shard has grown too large and shall be split"
+                "planning a split: the shard exceeds its size or write limit"
             );
         }
         match splits.first() {
@@ -298,7 +298,7 @@ impl Directory {
         view.map.members.iter().map(standing).collect()
     }
 
-    /// Returns the desired voters of the directory: current voters as long as they stay, and others to make up three.
+    /// Returns the desired voters of the metadata group: the current voters that are staying, plus others up to three.
     fn directory_voters(&self, group: &Group, view: &View, reports: &MemberReports) -> BTreeSet<NodeId> {
         let standing = self.standing(view, reports);
         let status = group.status();
@@ -317,11 +317,11 @@ impl Directory {
         {
             voters.insert(*others.swap_remove(at).0);
         }
-        // Never replace the last voter: the directory would be left without voters.
+        // Never replace the last voter: the metadata group would be left without voters.
         if voters.is_empty() { status.voters } else { voters }
     }
 
-    /// Returns this node's answer to the directory's leader.
+    /// Returns this node's response to the metadata leader's poll.
     pub fn reply(&self) -> v1::ReplicasReply {
         let unwell = self.inner.unwell.load(Ordering::Relaxed);
         let replicas = self.replicas();
@@ -341,7 +341,7 @@ impl Directory {
         for (group, report) in &mut reports {
             let Some(running) = self.inner.groups.get(GroupId(*group)) else { continue };
             let status = running.status();
-            // A leader without a majority can change nothing, and would hold up the moves of others.
+            // A leader without a quorum can change nothing, and would block the moves of other shards.
             let leads = running.leadership().borrow().ready && status.leader == Some(self.node());
             let split::Report { ready, size, writes } =
                 if leads { self.split_report(*group) } else { split::Report::default() };
@@ -364,7 +364,7 @@ impl Directory {
 }
 
 impl MemberReports {
-    /// Returns true if the leaders of all shards have entered their SCLs into the index of links.
+    /// Returns true if all shard leaders have added their SCLs to the link index.
     fn have_all_links(&self, view: &View) -> bool {
         let entered: BTreeSet<u64> = self
             .answers
@@ -376,7 +376,8 @@ impl MemberReports {
         view.map.shards.shards.iter().all(|shard| entered.contains(&shard.id.0))
     }
 
-    /// Returns true if a merge keeps a shard where it is: until it has taken place on all members that answer.
+    /// Returns true if a merge prevents a shard from moving, which it does until it has finished on all responding
+    /// members.
     fn holds_merge(&self, merges: &[v1::Merge], shard: ShardId) -> bool {
         let has_leftovers = |merge: &v1::Merge, node: &u64| {
             self.answers.get(&NodeId(*node)).is_some_and(|replicas| replicas.contains_key(&merge.shard))
@@ -399,8 +400,8 @@ impl MemberReports {
         view.map.shards.shards.iter().filter_map(ready).collect()
     }
 
-    /// Returns the leader of each group, with its report. A shard without a leader may not be founded yet, and would
-    /// never be if it were moved: see `start` in [`super::shards`].
+    /// Returns the leader of each group, with its report. A shard without a leader may not be initialized yet, and
+    /// would never be if it were moved: see `start` in [`super::shards`].
     fn leaders(&self) -> BTreeMap<u64, (NodeId, &v1::ReplicaReport)> {
         let mut leaders = BTreeMap::<u64, (NodeId, &v1::ReplicaReport)>::new();
         for (node, replicas) in &self.answers {
@@ -414,13 +415,13 @@ impl MemberReports {
         leaders
     }
 
-    /// Returns true if a member has not answered for so long that its machine counts as taken away.
+    /// Returns true if a member has been unresponsive for so long that its machine counts as gone.
     fn is_away(&self, node: NodeId) -> bool {
         let is_late = |last: &Instant| last.elapsed() >= TAKEN_AWAY_AFTER;
         !self.answers.contains_key(&node) && self.last.get(&node).is_some_and(is_late)
     }
 
-    /// Returns the current state of the shard, if it is ahead of the directory. `leader`: the report of its leader.
+    /// Returns the shard's actual state if it is ahead of the metadata. `leader` is the shard leader's report.
     fn arrived(&self, shard: &Shard, leader: Option<&v1::ReplicaReport>) -> Option<Shard> {
         if shard.moving {
             let leader = leader?;
@@ -428,7 +429,7 @@ impl MemberReports {
             let is_so = leader.settled && leader.voters.iter().copied().collect::<BTreeSet<_>>() == members;
             return is_so.then(|| shard.arrived(leader.members_at));
         }
-        // A node that is no member any more cannot return, and no node connects to it.
+        // A node that is no longer a member cannot return, and no node connects to it.
         let has_something = |node: &NodeId| match self.answers.get(node) {
             Some(replicas) => replicas.contains_key(&shard.id.0),
             None => self.last.contains_key(node),

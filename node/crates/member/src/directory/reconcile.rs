@@ -1,14 +1,15 @@
-//! Maintenance of the groups that this node leads: changes their membership to match the directory, and transfers
-//! leadership to the preferred replica.
+//! Reconciliation of the groups that this node leads: changes their membership to match the cluster metadata, and
+//! transfers leadership to the preferred replica.
 //!
-//! The directory states where a shard should be; only the shard's leader can move it there. It compares the two and
-//! takes the next step: add learners, wait until they have caught up, make them voters in place of the members that
-//! leave. Nothing is remembered between two rounds, so a new leader continues where the last one stopped.
+//! The metadata specifies where a shard should be; only the shard leader can move it there. The leader compares desired
+//! and actual membership and takes the next step: add learners, wait until they have caught up, and promote them in
+//! place of the leaving members. No state is kept between rounds, so a new leader resumes where the previous one
+//! stopped.
 //!
-//! It also records in the log of each group which features are in use, ahead of the first entry that depends on them.
+//! The leader also records the enabled features in each group's log, ahead of the first entry that depends on them.
 //!
-//! Invariants: membership changes only towards the directory's state; a voter is removed only when all future voters
-//! have the log up to a few entries; leadership goes only to a voter that responds and has nearly caught up.
+//! Invariants: membership changes only toward the state in the metadata; a voter is removed only when all future voters
+//! have all but a few log entries; leadership is transferred only to a voter that responds and has nearly caught up.
 
 use super::{Directory, DirectoryError, GROUP, View, names};
 use banyan_model::placement::{NodeId, Shard, ShardId};
@@ -24,13 +25,13 @@ use std::{
 };
 use tokio::time::{Instant, timeout};
 
-/// Interval of rounds without a wake-up.
+/// Interval between rounds while the metadata does not change.
 const PERIOD: Duration = Duration::from_millis(500);
-/// Maximum number of groups handled at once.
+/// Maximum number of groups reconciled concurrently.
 const TENDED_MAX: usize = 64;
-/// Time limit for a membership change: it is committed in milliseconds, unless the other members are away.
+/// Timeout for a membership change, which commits in milliseconds unless the other members are unreachable.
 const CHANGE_MAX: Duration = Duration::from_secs(5);
-/// A learner that lags by fewer entries has caught up: the missing entries are on their way.
+/// A learner that lags by fewer entries has caught up: the missing entries are in flight.
 const BEHIND_MAX: u64 = 500;
 /// Time that a group may be without a leader while its leadership is transferred.
 const HAND_OVER_MAX: Duration = Duration::from_millis(400);
@@ -45,14 +46,14 @@ struct LeadershipTransfers {
 type PreferredLeader = (NodeId, bool);
 
 impl Directory {
-    /// Maintains the groups that this node leads, forever.
+    /// Reconciles the groups that this node leads, in an endless loop.
     pub(super) async fn tend_groups(&self) -> Result<Infallible, DirectoryError> {
         let mut views = self.views();
         let mut transfers = LeadershipTransfers::default();
         loop {
             let view = views.borrow_and_update().clone();
             let used = view.as_ref().map_or(&[][..], |view| &view.state.features);
-            // Only a change of the directory costs a look at all shards of the cluster.
+            // All shards of the cluster are scanned only when the metadata changes.
             let local: Vec<&Shard> = view.iter().flat_map(|view| view.placed_on(self.node())).collect();
             loop {
                 self.tend_all(&local, used, &mut transfers).await;
@@ -85,17 +86,17 @@ impl Directory {
         if used.iter().any(|feature| !has(&features, &feature.name)) {
             match timeout(CHANGE_MAX, group.enable(used.to_vec())).await {
                 Ok(Ok(())) => {
-                    tracing::debug!(group = group.id().0, "the group's log says which features are in use")
+                    tracing::debug!(group = group.id().0, "recorded the enabled features in the group's log")
                 }
-                // There is a new leader, or no majority: the next round sees the result.
+                // There is a new leader, or no quorum: the next round sees the result.
                 Ok(Err(error)) => {
                     tracing::debug!(
                         group = group.id().0,
                         error = &error as &dyn Error,
-                        "features not written down"
+                        "failed to record the enabled features in the group's log"
                     );
                 }
-                Err(_) => tracing::debug!(group = group.id().0, "features not committed"),
+                Err(_) => tracing::debug!(group = group.id().0, "timed out recording the enabled features in the group's log"),
             }
         }
         let status = group.status();
@@ -109,12 +110,13 @@ impl Directory {
                 group = group.id().0,
                 to = to.0,
                 gone = is_transferred,
-                "leadership handed to whom it belongs"
+                "attempted a leadership transfer to the preferred replica"
             );
         }
     }
 
-    /// Runs [`Directory::change_membership`] with a time limit; the next round continues. Returns true if the membership is right.
+    /// Runs [`Directory::change_membership`] with a timeout; the next round resumes. Returns true if the membership is
+    /// already as desired.
     async fn bring_in_time(
         &self,
         group: &Group,
@@ -127,9 +129,9 @@ impl Directory {
             // Another change is in progress, or there is a new leader: the next round sees the result.
             Ok(Err(ChangeError::InProgress | ChangeError::NotLeader { .. } | ChangeError::Stopped)) => {}
             Ok(Err(error)) => {
-                tracing::warn!(group = group.id().0, error = &error as &dyn Error, "members are not changed");
+                tracing::warn!(group = group.id().0, error = &error as &dyn Error, "group membership change failed");
             }
-            Err(_) => tracing::warn!(group = group.id().0, "a change of members is not committed"),
+            Err(_) => tracing::warn!(group = group.id().0, "group membership change timed out"),
         }
         false
     }
@@ -145,14 +147,14 @@ impl Directory {
     ) -> Result<bool, ChangeError> {
         let me = self.node();
         let missing = missing_in(status, members.iter().copied());
-        // The founding entry is still in the log, so a learner would receive the log from its beginning instead of a
+        // The initial entry is still in the log, so a learner would receive the log from its start instead of a
         // snapshot.
         if !missing.is_empty() && status.purged_index.is_none() {
             return Ok(false);
         }
         if !missing.is_empty() {
             for node in &missing {
-                tracing::info!(group = group.id().0, node = node.0, "takes in a learner");
+                tracing::info!(group = group.id().0, node = node.0, "adding a learner to the group");
             }
             return group.add_learners(missing).await.map(|()| false);
         }
@@ -164,7 +166,7 @@ impl Directory {
             if idle.is_empty() {
                 return Ok(true);
             }
-            tracing::info!(group = group.id().0, nodes = names(idle.iter().copied()), "lets go of learners");
+            tracing::info!(group = group.id().0, nodes = names(idle.iter().copied()), "removing learners from the group");
             return group.remove_learners(idle).await.map(|()| false);
         }
         let has_log = |node: &NodeId| {
@@ -177,7 +179,7 @@ impl Directory {
             tracing::info!(
                 group = group.id().0,
                 voters = names(voters.iter().copied()),
-                "changes its voters"
+                "changing the group's voters"
             );
             return group.change_voters(voters.clone()).await.map(|()| false);
         }
@@ -189,7 +191,7 @@ impl Directory {
                     group = group.id().0,
                     to = heir.0,
                     gone = is_transferred,
-                    "a leader that leaves hands over"
+                    "attempted a leadership transfer before leaving the group"
                 );
                 Ok(false)
             }
@@ -209,7 +211,7 @@ impl Directory {
             && is_level(status, node)
     }
 
-    /// Changes the membership of the directory's own group to match the list: all members, some of them as voters.
+    /// Changes the metadata group's own membership to match the member list: all members, some of them as voters.
     pub(super) async fn tend_directory(&self, view: &View, voters: &BTreeSet<NodeId>) {
         let Some(group) = self.led(GROUP) else { return };
         // New members are being admitted: the next round sees the result.
@@ -219,7 +221,7 @@ impl Directory {
     }
 }
 
-/// Returns those of these nodes that are neither voters nor learners of a group.
+/// Returns the given nodes that are neither voters nor learners of a group.
 pub(super) fn missing_in(status: &GroupStatus, nodes: impl Iterator<Item = NodeId>) -> BTreeSet<NodeId> {
     nodes.filter(|node| !status.voters.contains(node) && !status.learners.contains(node)).collect()
 }
@@ -231,9 +233,9 @@ fn is_level(status: &GroupStatus, node: NodeId) -> bool {
 }
 
 impl LeadershipTransfers {
-    /// Returns the shards whose leadership should go to their first replica now. That replica must have been up for a
-    /// while, because a node that has just returned may fail again. If the directory has changed the preferred leader,
-    /// the transfer is immediate.
+    /// Returns the shards whose leadership should be transferred to their first replica now. That replica must have
+    /// been up for a while, because a node that has just returned may fail again. If the preferred leader has changed
+    /// in the metadata, the transfer is immediate.
     fn due<'a>(
         &mut self,
         led_shards: impl Iterator<Item = &'a Shard>,
@@ -280,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leadership_returns_when_its_owner_was_up_for_long_enough() {
+    fn leadership_returns_once_the_preferred_replica_has_been_up_long_enough() {
         let mut lent = LeadershipTransfers::default();
         let begin = Instant::now();
         let mut look = |up: bool, after: u64| {
@@ -297,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leadership_that_shall_be_elsewhere_goes_at_once() {
+    fn leadership_is_transferred_immediately_when_the_preferred_replica_changes() {
         for wait in [WAIT, Duration::ZERO] {
             let mut lent = LeadershipTransfers::default();
             let now = Instant::now();
@@ -307,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_operator_wants_is_not_waited_for_though_it_is_what_the_directory_said_before() {
+    fn pinning_the_already_preferred_replica_transfers_leadership_immediately() {
         for wait in [WAIT, Duration::ZERO] {
             let mut lent = LeadershipTransfers::default();
             let now = Instant::now();
@@ -320,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_wait_nothing_returns_by_itself() {
+    fn a_zero_delay_disables_automatic_leadership_return() {
         let mut lent = LeadershipTransfers::default();
         let begin = Instant::now();
         for after in [0, 1, 1_000] {

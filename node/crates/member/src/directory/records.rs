@@ -1,7 +1,7 @@
-//! The stored form of the directory: a record for each member and shard, and one for everything else. A change of one shard
-//! writes as much in a cluster of 100,000 as in one of 16.
+//! Storage format of the cluster metadata: one record per member and shard, and one for everything else. Changing one
+//! shard writes as much in a cluster of 100,000 shards as in one of 16.
 //!
-//! Until the cluster uses [`Feature::DirectoryRecords`], everything is a single record, as older releases have it.
+//! Until the cluster enables [`Feature::DirectoryRecords`], everything is a single record, as in older releases.
 
 use super::{DirectoryError, GROUP};
 use banyan_proto::{
@@ -15,20 +15,20 @@ use bytes::Bytes;
 use prost::Message;
 use std::ops::ControlFlow;
 
-/// First octet of the keys of a group's own state; the group follows (8 octets, big endian).
+/// First byte of the keys of a group's own state; the group number follows (8 bytes, big endian).
 const SPACE: u8 = 0;
-/// Next octet of the keys of members and shards. The node's number or the first slot follows (8 octets, big endian).
+/// Next byte of the keys of members and shards. The node number or the first slot follows (8 bytes, big endian).
 const MEMBERS: u8 = 1;
 const SHARDS: u8 = 2;
 
-/// Writes what has changed.
+/// Writes the changed records.
 pub(super) fn write(from: &DirectoryState, to: &DirectoryState, change: &DirectoryState, batch: &mut Batch) {
     let has_records = |state: &DirectoryState| Feature::DirectoryRecords.is_in(&state.features);
     if !has_records(to) {
         batch.put(key(GROUP), to.encode_to_vec().into(), false);
         return;
     }
-    // The first records are those of all members and shards.
+    // The first write in this format includes all members and shards.
     let DirectoryState { members, shards, gone_members, gone_shards, .. } =
         if has_records(from) { change } else { to };
     batch.put(key(GROUP), directory::frame(to).encode_to_vec().into(), false);
@@ -42,13 +42,13 @@ pub(super) fn write(from: &DirectoryState, to: &DirectoryState, change: &Directo
     gone_shards.iter().for_each(|slot| batch.delete(item(SHARDS, *slot)));
 }
 
-/// Reads the whole state. `None`: there is no cluster yet.
+/// Reads the whole state. Returns `None` if there is no cluster yet.
 pub(super) fn read(state: &GroupState, release: &Release) -> Result<Option<DirectoryState>, DirectoryError> {
     let stored =
-        |error: ConversionError| DirectoryError::Stored { what: "directory", why: error.to_string() };
+        |error: ConversionError| DirectoryError::Stored { what: "cluster metadata", why: error.to_string() };
     let view = state.view();
     let Some(bytes) = view.get(&key(GROUP))? else { return Ok(None) };
-    // Check the features in use first: they explain fields that this release does not know.
+    // Check the enabled features first: they explain fields that this release does not know.
     release.check(&DirectoryState::decode(bytes.clone()).map_err(|error| stored(error.into()))?.features)?;
     let mut directory = whole::<DirectoryState>("directory", bytes).map_err(stored)?;
     let mut unreadable = None;
@@ -101,8 +101,8 @@ mod tests {
     }
 
     #[test]
-    fn the_directory_becomes_records_once_the_cluster_uses_them() {
-        let folder = tempfile::tempdir().expect("a folder");
+    fn metadata_is_stored_as_separate_records_once_the_feature_is_enabled() {
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let store = Store::open(folder.path(), banyan_storage::Config::default()).expect("a new store");
         let stored = store.state(GroupId(GROUP));
         let release = Release::this();

@@ -1,15 +1,15 @@
-//! Recovery from the permanent loss of members that takes away the majority of a group: the lost members are given up,
-//! and each such group continues with the survivor that has the newest log.
+//! Recovery from a permanent loss of quorum: the missing members are declared lost, and each affected group continues
+//! with the survivor that has the newest log.
 //!
-//! Each surviving node stores the list of given-up members itself, because the directory may be among the lost groups.
-//! From then on it neither connects to them nor admits them. If they return, they could form the old majority only
-//! among themselves; but each of them asks the others before it takes part in anything, and then exits. The directory's
-//! leader removes them from the member list and from every shard as soon as there is a leader. The only step left is
-//! the one that would have needed a majority: `Group::go_on_alone`.
+//! Each surviving node stores the list of lost members itself, because the metadata group may be among the affected
+//! groups. From then on, the node neither connects to them nor admits them. If they return, they could form the old
+//! quorum only among themselves; but each of them checks its membership with the others before it takes part in
+//! anything, and then exits. The metadata leader removes them from the member list and from every shard as soon as
+//! there is a leader. The only remaining step is the one that would have needed a quorum: `Group::become_sole_member`.
 //!
-//! Invariants: a member with a working connection is never given up; a group continues alone only if all members that
-//! were not given up answer, have given up the same members, and have no newer log. The last condition is checked here
-//! for a clear error message, and enforced by the votes themselves.
+//! Invariants: a member with a working connection is never declared lost; a group continues with a single replica only
+//! if all remaining members respond, have declared the same members lost, and have no newer log. The last condition is
+//! checked here for a clear error message, and enforced by the votes themselves.
 
 use super::{Directory, DirectoryError, GROUP, Neighbours, View, founding::propose, names};
 use banyan_model::placement::{NodeId, Shard};
@@ -28,19 +28,19 @@ use std::{
 };
 use tokio::time::{Instant, sleep, timeout};
 
-/// Key under which a node stores the members that it has given up.
+/// Storage key of the members that this node has declared lost.
 const GIVEN_UP: &str = "directory/given_up";
-/// Pause before a failed proposal is repeated.
+/// Delay before a failed proposal is retried.
 const PAUSE: Duration = Duration::from_millis(300);
-/// Time limit for the votes: a survivor that has just started, or has just heard from a leader, does not vote yet.
+/// Timeout for the votes: a survivor that has just started, or has just heard from a leader, does not vote yet.
 const VOTES_WITHIN: Duration = Duration::from_secs(5);
-/// Time limit for the election: a group of one member elects it at the next tick.
+/// Timeout for the election: a single-member group elects its leader at the next tick.
 const LEADS_WITHIN: Duration = Duration::from_secs(10);
 
-/// Reason why members are not given up, or why a group does not continue alone.
+/// Reason why members cannot be declared lost, or why a group cannot continue with a single replica.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoveryError {
-    /// It is not allowed; the text says what to do instead.
+    /// The operation is not allowed; the text gives the reason or the remedy.
     #[error("{0}")]
     Refused(String),
     /// The replica could not continue alone.
@@ -55,12 +55,12 @@ fn refused(why: impl Into<String>) -> RecoveryError {
     RecoveryError::Refused(why.into())
 }
 
-/// Returns the stored list of members that this node has given up.
+/// Returns the stored list of members that this node has declared lost.
 pub(super) fn given_up(store: &Store) -> Result<BTreeSet<u64>, DirectoryError> {
     let Some(bytes) = store.meta(GIVEN_UP) else { return Ok(BTreeSet::new()) };
     let stored = v1::GiveUpMembers::decode(bytes);
     let stored = stored.map_err(|error| DirectoryError::Stored {
-        what: "list of members that were given up",
+        what: "list of lost members",
         why: error.to_string(),
     })?;
     Ok(stored.nodes.into_iter().collect())
@@ -93,7 +93,7 @@ impl Directory {
         }
     }
 
-    /// Gives up members: from now on this node does not communicate with them. Repeating the request changes nothing.
+    /// Declares members lost: from now on this node does not communicate with them. The request is idempotent.
     ///
     /// # Errors
     /// [`RecoveryError`]; then nothing has changed.
@@ -106,11 +106,11 @@ impl Directory {
         let new: BTreeSet<u64> =
             request.nodes.into_iter().filter(|node| !before.contains(node) && !self.is_off(*node)).collect();
         let Some(view) = self.views().borrow().clone() else {
-            return Err(refused("this node has no directory yet"));
+            return Err(refused("this node has no cluster metadata yet"));
         };
         for node in &new {
             if *node == self.node().0 {
-                return Err(refused("this node is not lost: it answers"));
+                return Err(refused("this node is not lost: it is responding"));
             }
             if !view.map.members.contains_key(&NodeId(*node)) {
                 return Err(refused(format!("there is no node {node:016x} in this cluster")));
@@ -120,7 +120,7 @@ impl Directory {
             return Ok(());
         }
         let nobody_is_there = || match new.iter().find(|node| inner.groups.is_up(NodeId(**node))) {
-            Some(node) => Err(refused(format!("node {node:016x} is not lost: there is a link to it"))),
+            Some(node) => Err(refused(format!("node {node:016x} is not lost: it is still connected"))),
             None => Ok(()),
         };
         if request.only_ask {
@@ -135,7 +135,7 @@ impl Directory {
         if result.is_err() {
             inner.given_up.send_replace(before);
         } else {
-            tracing::warn!(nodes = names(new.iter().copied().map(NodeId)), "members are given up for good");
+            tracing::warn!(nodes = names(new.iter().copied().map(NodeId)), "declared members permanently lost");
         }
         inner.publish_peers();
         result
@@ -157,11 +157,11 @@ impl Directory {
         if self.cluster() == cluster {
             Ok(())
         } else {
-            Err(refused(format!("this node belongs to cluster {:016x}", self.cluster())))
+            Err(refused(format!("this node belongs to cluster {:016x}, not {cluster:016x}", self.cluster())))
         }
     }
 
-    /// Returns true if the directory has removed a node from the list.
+    /// Returns true if a node has been removed from the member list.
     fn is_off(&self, node: u64) -> bool {
         self.views().borrow().as_ref().is_some_and(|view| view.state.removed.contains(&node))
     }
@@ -201,17 +201,17 @@ impl Directory {
                 outcome => break outcome?,
             }
         };
-        tracing::warn!(group = request.group, index, "a group goes on with this replica alone");
+        tracing::warn!(group = request.group, index, "group continues with this replica as its only member");
         let mut leadership = group.leadership();
         let leads = leadership.wait_for(|leadership| leadership.ready);
         match timeout(LEADS_WITHIN, leads).await {
             Ok(Ok(_)) => Ok(index),
             Ok(Err(_)) => Err(SurvivorError::Stopped.into()),
-            Err(_) => Err(refused("the replica is its group's only member now, but does not lead yet")),
+            Err(_) => Err(refused("the replica is now its group's only member, but has not become leader yet")),
         }
     }
 
-    /// Returns the other nodes that may have a replica of a group and were not given up, with their addresses.
+    /// Returns the other nodes that may have a replica of a group and were not declared lost, with their addresses.
     fn others(
         &self,
         view: &View,
@@ -222,16 +222,16 @@ impl Directory {
         let is_on: Box<dyn Fn(NodeId) -> bool> = if group == GROUP {
             Box::new(|_| true)
         } else {
-            // After that, this node knows every move that was ever completed.
+            // Once the lost members are removed, this node knows every move that was ever completed.
             if let Some(node) = self.inner.given_up.borrow().iter().find(|node| !self.is_off(**node)) {
                 return Err(refused(format!(
-                    "the directory has not taken node {node:016x} off its list yet: it comes first"
+                    "node {node:016x} has not been removed from the member list yet: recover the metadata group first"
                 )));
             }
             let shard: Option<Shard> = view.placed().find(|shard| shard.id.0 == group).cloned();
             match shard.filter(|shard| shard.is_on(me)) {
                 Some(shard) => Box::new(move |node| shard.is_on(node)),
-                None => return Err(refused(format!("this node was let go of by group {group}"))),
+                None => return Err(refused(format!("this node is no longer a member of group {group}"))),
             }
         };
         let members = view.map.members.iter();
@@ -239,7 +239,7 @@ impl Directory {
         Ok(others.map(|(node, member)| (*node, member.address.clone())).collect())
     }
 
-    /// Has the directory remove given-up members from its list, whenever this node leads it.
+    /// Removes lost members from the member list whenever this node is the metadata leader.
     pub(super) async fn remove_given_up(&self, group: &Group) -> Result<Infallible, DirectoryError> {
         let mut views = self.views();
         let mut leadership = group.leadership();
@@ -253,8 +253,8 @@ impl Directory {
             {
                 let command = Kind::GiveUp(v1::GiveUpMembers { nodes });
                 match propose(group, command).await {
-                    Ok(_) => tracing::info!(epoch = view.state.epoch, "lost members are off the list"),
-                    Err(error) => tracing::debug!(%error, "lost members are not off the list yet"),
+                    Ok(_) => tracing::info!(epoch = view.state.epoch, "removed lost members from the member list"),
+                    Err(error) => tracing::debug!(%error, "failed to remove lost members; will retry"),
                 }
                 sleep(PAUSE).await;
                 continue;
@@ -269,14 +269,14 @@ impl Directory {
 }
 
 impl View {
-    /// Returns true if all remaining members know the command: an older release would stop at it.
+    /// Returns true if all remaining members support the command: an older release would stop at it.
     fn can_give_up(&self, nodes: &[u64]) -> bool {
         let mut members_left = self.state.members.iter().filter(|member| !nodes.contains(&member.node));
         members_left.all(|member| Feature::Placement.is_in(&member.features))
     }
 }
 
-/// Asks all remaining members. Returns those whose votes are needed, which are the ones with a complete replica.
+/// Queries all remaining members. Returns the members whose votes are needed: those with a complete replica.
 async fn survivors<N: Neighbours>(
     neighbours: &N,
     others: &BTreeMap<NodeId, String>,
@@ -291,16 +291,16 @@ async fn survivors<N: Neighbours>(
     let mut voters = BTreeSet::new();
     for (node, survey) in join_all(surveys).await {
         let survey = survey.map_err(|error| {
-            refused(format!("node {node} is neither given up nor does it answer: {error}"))
+            refused(format!("node {node} does not respond and has not been declared lost: {error}"))
         })?;
         if survey.node.as_ref().is_none_or(|info| info.node != node.0) {
-            return Err(refused(format!("another node answers at the address of node {node}")));
+            return Err(refused(format!("a different node responds at the address of node {node}")));
         }
         let off = survey.directory.as_ref().map(|state| state.removed.as_slice()).unwrap_or_default();
         if let Some(missing) =
             shut_out.iter().find(|node| !survey.given_up.contains(&node.0) && !off.contains(&node.0))
         {
-            return Err(refused(format!("node {node} has not given up node {missing}")));
+            return Err(refused(format!("node {node} has not declared node {missing} lost")));
         }
         let Some(replica) = survey.replicas.iter().find(|replica| replica.group == group.id().0) else {
             continue;
@@ -314,13 +314,13 @@ async fn survivors<N: Neighbours>(
         let last = (replica.last_term, replica.last_index);
         if last > mine.last {
             return Err(refused(format!(
-                "node {node} has a newer log: entry {} of term {}, here it ends with {} of term {}",
+                "node {node} has a newer log: it ends with entry {} of term {}, this node's with entry {} of term {}",
                 last.1, last.0, mine.last.1, mine.last.0
             )));
         }
-        // Without this rule two replicas that try at the same time would refuse each other forever.
+        // Without this tie-breaker, two replicas that try concurrently would reject each other forever.
         if last == mine.last && node < me {
-            return Err(refused(format!("node {node} has the same log, and a lower number: it goes on")));
+            return Err(refused(format!("node {node} has the same log and a lower ID: the group must continue on that node")));
         }
         voters.insert(node);
     }

@@ -12,10 +12,10 @@ use v1::directory_command::Kind;
 const PAUSE: Duration = Duration::from_secs(1);
 /// Time without a leader after which this node suspects that there is one that does not communicate with it.
 const LEADERLESS: Duration = Duration::from_secs(5);
-/// Time that a starting node may spend on asking whether it is still a member.
+/// Timeout for a starting node's check of whether it is still a member.
 const ASKED_FIRST_MAX: Duration = Duration::from_secs(1);
-/// Maximum number of silent peers that a running node asks at once whether it is still a member; the others are asked next
-/// time. Otherwise every node would ask every node of a zone that is gone.
+/// Maximum number of unresponsive peers that a running node queries about its membership in one round; the others are
+/// queried in later rounds. Otherwise every node would query every node of a failed zone.
 const ASKED_MAX: usize = 8;
 
 impl Directory {
@@ -25,8 +25,8 @@ impl Directory {
         self.peers().borrow().get(&other).cloned()
     }
 
-    /// Answers a node that asks to be admitted or reports a changed entry. Only the leader of group 0 admits nodes;
-    /// every other member names the leader.
+    /// Handles a node's request to join or to update its entry. Only the leader of group 0 admits nodes; every other
+    /// member returns the leader's address.
     pub async fn admit(&self, node: v1::NodeInfo) -> v1::JoinReply {
         let cluster = self.cluster();
         let refuse = |why: &str, leader_address| v1::JoinReply {
@@ -37,11 +37,11 @@ impl Directory {
             r#final: false,
         };
         if node.cluster != cluster {
-            return refuse("another cluster", String::new());
+            return refuse("the node belongs to another cluster", String::new());
         }
-        // Checked before anything runs here: a returning node must not find a majority of other removed nodes first.
+        // Checked before anything runs here: a returning node must not find a quorum of other removed nodes first.
         if self.is_removed(NodeId(node.node)) {
-            let why = "the node was removed from the cluster; with an empty folder it may join as a new one";
+            let why = "the node was removed from the cluster; empty its data directory to join as a new node";
             return v1::JoinReply { r#final: true, ..refuse(why, String::new()) };
         }
         let used = self.views().borrow().as_ref().map(|view| view.state.features.clone()).unwrap_or_default();
@@ -64,21 +64,21 @@ impl Directory {
         v1::JoinReply { accepted: true, cluster, ..Default::default() }
     }
 
-    /// Makes a member a learner of group 0, together with all others that wait for it: each change of members is an entry
-    /// that names all of them, and goes to all of them.
+    /// Makes a member a learner of group 0, in one batch with all other pending members: each membership change is an
+    /// entry that lists all members and is sent to all of them.
     async fn add_learner(&self, group: &Group, node: NodeId) -> Result<(), ChangeError> {
         let is_missing = || !missing_in(&group.status(), [node].into_iter()).is_empty();
         if !is_missing() {
             return Ok(());
         }
-        let _turn = self.inner.changing_members.acquire().await.expect("it is never closed");
+        let _turn = self.inner.changing_members.acquire().await.expect("the semaphore is never closed");
         let view = self.views().borrow().clone();
         let members = view.iter().flat_map(|view| view.map.members.keys().copied());
         let missing = missing_in(&group.status(), members.chain([node]));
         if missing.contains(&node) { group.add_learners(missing).await } else { Ok(()) }
     }
 
-    /// Asks the leader for a correction whenever the directory's entry for this node is outdated.
+    /// Asks the leader to update this node's entry in the metadata whenever it is outdated.
     pub(super) async fn keep_registered<N: Neighbours>(
         &self,
         group: &Group,
@@ -86,11 +86,11 @@ impl Directory {
     ) -> Result<Infallible, DirectoryError> {
         let mut views = self.views();
         let mut last_try = None;
-        // The peer that was asked last. Each node begins elsewhere.
+        // The peer that was queried last. Each node starts at a different position.
         let mut last_asked = self.node();
         loop {
-            // A removed node keeps the last leader that it heard of. That leader may also have been given up, and nodes
-            // that gave it up do not connect to it.
+            // A removed node keeps the last leader that it heard of. That leader may also have been declared lost, and
+            // nodes that did so do not connect to it.
             let is_reachable = |leader: NodeId| leader == self.node() || self.inner.groups.is_up(leader);
             let silent = self.silent_peers();
             if group.leader().is_some_and(is_reachable) && silent.is_empty() {
@@ -119,19 +119,18 @@ impl Directory {
         self.inner.peers.borrow().keys().copied().filter(|node| !self.inner.groups.is_up(*node)).collect()
     }
 
-    /// Asks the reachable nodes whether this node is still a member, before it takes part in any group. Together with
-    /// other given-up nodes it could otherwise form a majority and acknowledge writes that the rest of the cluster
-    /// never sees.
+    /// Asks the reachable nodes whether this node is still a member, before it takes part in any group. Otherwise it
+    /// could form a quorum with other lost nodes and acknowledge writes that the rest of the cluster never sees.
     pub(super) async fn ask_first<N: Neighbours>(&self, neighbours: &N) -> Result<(), DirectoryError> {
         match timeout(ASKED_FIRST_MAX, self.check_membership(neighbours, &self.silent_peers())).await {
             Ok(checked) => checked,
-            // A machine that is off does not answer, and must not keep the others from starting.
+            // A machine that is down does not respond, and must not prevent the others from starting.
             Err(_) => Ok(()),
         }
     }
 
-    /// Asks the nodes that do not connect to this one whether it was removed: a node that was removed while it was away
-    /// is not told.
+    /// Asks the nodes that do not connect to this one whether it was removed: a node that was removed while it was
+    /// unreachable is not notified.
     async fn check_membership<N: Neighbours>(
         &self,
         neighbours: &N,
@@ -150,7 +149,7 @@ impl Directory {
                 }
                 Ok(_) => {}
                 Err(error) => {
-                    tracing::debug!(error = &error as &dyn std::error::Error, "a member does not answer");
+                    tracing::debug!(error = &error as &dyn std::error::Error, "member did not respond");
                 }
             }
         }
@@ -178,7 +177,7 @@ impl Directory {
                 match neighbours.join(&address, self.info()).await {
                     Ok(reply) => (reply, address),
                     Err(error) => {
-                        tracing::warn!(error = &error as &dyn std::error::Error, "not registered yet");
+                        tracing::warn!(error = &error as &dyn std::error::Error, "cannot update this node's member entry yet");
                         return Ok(());
                     }
                 }
@@ -189,13 +188,13 @@ impl Directory {
             return Err(FoundingError::Refused { address, why: reply.why }.into());
         }
         if !reply.accepted {
-            tracing::warn!(why = reply.why, "not registered yet");
+            tracing::warn!(why = reply.why, "cannot update this node's member entry yet");
         }
         Ok(())
     }
 }
 
-/// Returns the next peers to ask: those after `last`, then the first ones again.
+/// Returns the next peers to query: those after `last`, wrapping around.
 fn next_after(mut silent: Vec<NodeId>, last: NodeId) -> Vec<NodeId> {
     let next = silent.partition_point(|node| *node <= last);
     silent.rotate_left(next);
@@ -208,12 +207,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn silent_peers_are_asked_by_turns() {
+    fn unresponsive_peers_are_queried_round_robin() {
         let asked = |count: u64, last: u64| {
             let asked = next_after((1..=count).map(NodeId).collect(), NodeId(last));
             asked.into_iter().map(|node| node.0).collect::<Vec<_>>()
         };
-        assert_eq!(asked(3, 2), [3, 1, 2], "a small cluster is asked at once");
+        assert_eq!(asked(3, 2), [3, 1, 2], "a small cluster is queried in one round");
         assert_eq!(asked(12, 0), [1, 2, 3, 4, 5, 6, 7, 8]);
         assert_eq!(asked(12, 8), [9, 10, 11, 12, 1, 2, 3, 4]);
         assert_eq!(asked(12, 99), asked(12, 0));

@@ -1,14 +1,14 @@
-//! Founding of a cluster from a backup. The shards, their state and the settings come from the backup; the members, the
-//! cluster's number and the placement of replicas are new.
+//! Initialization of a cluster from a backup. The shards, their state and the settings come from the backup; the
+//! members, the cluster number and the replica placement are new.
 //!
-//! Every founder is given the same backup and reads all of it before anything is written; founders with different
-//! backups refuse each other. Each founder stores the whole founding state together with the cluster's number. Before
-//! it takes part in any group, it loads its replicas, each from its file, and then records that it has done so. After a
-//! crash before that record, it loads the missing replicas (`Groups::load`) and needs the backup again; after that
-//! record the backup is not used any more.
+//! Every initial member is given the same backup and reads all of it before anything is written; initial members with
+//! different backups reject each other. Each one stores the whole initial state together with the cluster number.
+//! Before it takes part in any group, it loads each of its replicas from the corresponding file, and then records that
+//! it has done so. After a crash before that record, it loads the missing replicas (`Groups::load`) and needs the
+//! backup again; after that record, the backup is no longer used.
 //!
-//! Invariants: no group of a restored cluster runs on a founder that has not loaded all its replicas; nothing is loaded
-//! into a node that already has a cluster.
+//! Invariants: no group of a restored cluster runs on an initial member that has not loaded all its replicas; nothing
+//! is loaded into a node that already has a cluster.
 
 use super::{Config, Directory, DirectoryError, FoundingSettings, Shards, features, founding};
 use banyan_backup::{Backup, Fault, OpenError, Place, PlaceError};
@@ -20,13 +20,13 @@ use banyan_proto::{release::Feature, v1};
 use banyan_storage::Store;
 use bytes::Bytes;
 
-/// Key under which a founder records that it has loaded its replicas.
+/// Storage key under which an initial member records that it has loaded its replicas.
 const LOADED: &str = "directory/loaded";
 
-/// Reason why a backup is not restored. Nothing was written unless the variant says so.
+/// Reason why a backup cannot be restored. Nothing was written unless the variant states otherwise.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
-    /// The setting names no backup.
+    /// The setting is not a valid backup location.
     #[error("restore")]
     Place(#[from] PlaceError),
     /// The backup could not be read.
@@ -37,20 +37,20 @@ pub enum RestoreError {
     Faults(Vec<Fault>),
     /// This node already has a cluster.
     #[error(
-        "restore: this node belongs to cluster {cluster:016x} already, and a backup is restored into new nodes only: \
-         give it an empty data folder, or take `restore` out to go on with what it has"
+        "restore: this node already belongs to cluster {cluster:016x}, and only new nodes can restore a backup: \
+         use an empty data directory, or remove `restore` to keep the existing data"
     )]
     NotEmpty {
-        /// The number of the cluster.
+        /// The cluster number.
         cluster: u64,
     },
     /// This cluster was restored from another backup.
     #[error(
-        "restore: cluster {cluster:016x} was restored from another backup: give the node an empty data folder, \
-         or take `restore` out to go on with what it has"
+        "restore: cluster {cluster:016x} was restored from another backup: use an empty data directory, \
+         or remove `restore` to keep the existing data"
     )]
     Another {
-        /// The number of the cluster.
+        /// The cluster number.
         cluster: u64,
     },
     /// The backup disappeared before everything was loaded.
@@ -58,11 +58,11 @@ pub enum RestoreError {
         "the restore of cluster {cluster:016x} was interrupted on this node: set `restore` to the same backup again"
     )]
     Interrupted {
-        /// The number of the cluster.
+        /// The cluster number.
         cluster: u64,
     },
-    /// A founding setting contradicts the backup.
-    #[error("{setting}: the backup has {kept}, and a restored cluster keeps it: leave the setting out")]
+    /// An initial cluster setting contradicts the backup.
+    #[error("{setting}: the backup has {kept}, and a restore cannot change it: remove the setting")]
     Setting {
         /// The setting.
         setting: &'static str,
@@ -70,7 +70,7 @@ pub enum RestoreError {
         kept: String,
     },
     /// A replica could not be loaded.
-    #[error("restore: {file} was not loaded")]
+    #[error("restore: cannot load {file}")]
     Load {
         /// The file.
         file: String,
@@ -84,10 +84,10 @@ fn list(faults: &[Fault]) -> String {
     faults.iter().map(Fault::to_string).collect::<Vec<_>>().join("; ")
 }
 
-/// This node's part in a restore.
+/// This node's restore state.
 #[derive(Default)]
 pub(super) struct Restore {
-    /// The backup that the cluster is or was founded from.
+    /// The backup from which the cluster is or was initialized.
     pub(super) from: Option<v1::Restored>,
     /// The opened backup, while it has to be loaded.
     backup: Option<Backup>,
@@ -105,7 +105,7 @@ impl Restore {
         let is_loaded =
             stored.as_ref().is_some_and(|state| state.restored.is_some()) && store.meta(LOADED).is_some();
         let backup = match place {
-            // An unreachable object store must not keep a node from starting that does not need the backup any more.
+            // An unreachable object store must not prevent the start of a node that no longer needs the backup.
             Some(Place::Bucket(_)) if is_loaded => None,
             Some(place) => Some(Backup::open(place).await),
             None => None,
@@ -135,7 +135,7 @@ impl Restore {
     }
 }
 
-/// Checks that founding settings decided by the backup are left at their default or equal to the backup's.
+/// Checks that the initial settings that the backup determines are either at their default or equal to the backup's.
 fn agree(founding: &FoundingSettings, backup: &Backup) -> Result<(), RestoreError> {
     let default = FoundingSettings::default();
     let settings = &backup.manifest().about.settings;
@@ -167,8 +167,8 @@ impl Directory {
         }
     }
 
-    /// Returns the founding state of a restored cluster: the content of the backup, placed on these founders. The same
-    /// on all of them.
+    /// Returns the initial state of a restored cluster: the backup's content, placed on these initial members. The
+    /// result is the same on all of them.
     pub(super) fn restored_state(
         &self,
         cluster: u64,
@@ -179,7 +179,7 @@ impl Directory {
         let manifest = restore.backup.as_ref()?.manifest();
         let nodes: Vec<NodeId> = members.iter().map(|member| NodeId(member.node)).collect();
         let factor = usize::try_from(founding.replication_factor).unwrap_or(usize::MAX).min(nodes.len());
-        // Assign replicas in turn, as in a cluster that is founded empty.
+        // Assign replicas round-robin, as in a cluster that is initialized empty.
         let replicas = |at: usize| (0..factor).map(|replica| nodes[(at + replica) % nodes.len()]).collect();
         let shards = manifest.parts.iter().filter_map(|part| Some((part, part.slots?))).enumerate();
         let shard = |(at, (part, slots)): (usize, (&banyan_backup::Part, banyan_backup::Slots))| {
@@ -205,7 +205,7 @@ impl Directory {
             cluster,
             shards: shards.iter().map(Into::into).collect(),
             keys: Some(super::shards::keys_group(nodes.iter().take(factor))),
-            // The SCLs of the backup may not be in the index of links.
+            // The backup's SCLs may not be in the link index.
             features: features::common(&members)
                 .into_iter()
                 .filter(|feature| feature.name != Feature::LinkIndexComplete.name())

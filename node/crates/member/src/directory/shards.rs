@@ -1,5 +1,5 @@
-//! Starts the replicas of shards and of the keys' group that the map assigns to this node, and removes those that it
-//! takes away.
+//! Starts the replicas of shards and of the key group that the map assigns to this node, and removes replicas that are
+//! no longer assigned to it.
 
 use super::{Directory, DirectoryError, GROUP, KEYS_GROUP, Shards, View, founding::propose, split};
 use banyan_model::{
@@ -25,20 +25,19 @@ use std::{
     time::Duration,
 };
 
-/// Maximum number of replicas that open their logs at once.
+/// Maximum number of replicas that open their logs concurrently.
 const STARTING_MAX: usize = 4;
-/// Pause before a failed proposal is repeated.
+/// Delay before a failed proposal is retried.
 const PAUSE: Duration = Duration::from_millis(300);
 
-/// Returns the initial entry of the keys' group.
+/// Returns the initial entry of the key group.
 pub(super) fn keys_group<'a>(replicas: impl Iterator<Item = &'a NodeId>) -> v1::ShardInfo {
     let replicas = replicas.map(|node| node.0).collect();
     v1::ShardInfo { shard: KEYS_GROUP, replicas, ..Default::default() }
 }
 
 impl Directory {
-    /// Starts replicas that are assigned to this node and removes replicas that are taken away, whenever the map
-    /// changes.
+    /// Starts newly assigned replicas and removes unassigned ones whenever the map changes.
     pub(super) async fn start_shards<S: Shards>(&self, shards: &S) -> Result<Infallible, DirectoryError> {
         let mut views = self.views();
         let mut parted = shards.parted();
@@ -54,12 +53,12 @@ impl Directory {
                 let mut new = Vec::new();
                 let waiting: Vec<&Shard> =
                     view.placed().filter(|shard| shard.is_on(me) && !started.contains(&shard.id)).collect();
-                // Most changes of a large cluster bring this node nothing.
+                // In a large cluster, most changes assign nothing to this node.
                 let predecessors =
                     if waiting.is_empty() { Predecessors::default() } else { Predecessors::of(&view) };
                 for shard in waiting {
                     if self.meets_leftovers(shard, &view)? {
-                        // The end of their removal is a change of the map.
+                        // The map changes when the leftovers have been removed, which wakes this loop.
                     } else if self.is_after_another(shard, &predecessors, &started) {
                         looks_again = true;
                     } else if shard.parent.is_none()
@@ -69,7 +68,8 @@ impl Directory {
                         new.push(shard);
                     }
                 }
-                // Without a new replica another look would change nothing; the waiting ones are woken by a signal.
+                // Without a new replica, another pass would change nothing; a signal wakes the loop for the waiting
+                // replicas.
                 looks_again &= !new.is_empty();
                 let starting: Vec<_> =
                     new.iter().map(|shard| self.start(shards, shard, &view, &predecessors)).collect();
@@ -134,8 +134,8 @@ impl Directory {
         Ok(false)
     }
 
-    /// Returns true if another replica of this node may still hold slots of this shard, but has not started and cannot
-    /// tell.
+    /// Returns true if another replica on this node may still hold slots of this shard, but has not started and
+    /// therefore cannot report that.
     fn is_after_another(
         &self,
         shard: &Shard,
@@ -156,10 +156,10 @@ impl Directory {
         // A shard created by a split starts from the data that the old shard's replica left on this node, or empty.
         let was_founded = shard.changes == 0 && shard.parent.is_none();
         if shard.parent.is_some() && self.inner.groups.adopt(GroupId(id)).await? {
-            tracing::info!(shard = id, "begins with what it had in another shard");
+            tracing::info!(shard = id, "replica starts from the local data of the shard it was split from");
         }
         if self.replica_record(shard.id)? == ReplicaRecord::Leaving {
-            // The process ended during the removal, and the rest of a replica is useless.
+            // The process exited during the removal, and a partial replica is useless.
             self.forget(shards, shard, view, &predecessors.history).await?;
         }
         if !was_founded
@@ -186,8 +186,8 @@ impl Directory {
         {
             crate::task::spawn(split::lead_first(group.clone()));
         }
-        // A group whose replicas have changed gets its members from its leader. If this node founded it on its own,
-        // there would be two groups.
+        // A group whose replicas have changed gets its membership from its leader. If this node initialized it on its
+        // own, there would be two groups.
         if !was_founded {
             return Ok(());
         }
@@ -196,13 +196,13 @@ impl Directory {
         group.found(voters).await.map_err(|source| DirectoryError::Found { group: id, source })
     }
 
-    /// Returns true if the stored replica of a shard may be deleted, as the directory of this epoch demands. That
-    /// directory may be older than the replica: after a restart a node has the directory only as far as it was on disk.
+    /// Returns true if the stored replica of a shard may be deleted, as the metadata of this epoch demands. That
+    /// metadata may be older than the replica: after a restart, a node has only the metadata that was on disk.
     fn may_forget(&self, shard: ShardId, epoch: u64) -> Result<bool, DirectoryError> {
         Ok(match self.replica_record(shard)? {
             ReplicaRecord::Leaving => true,
             ReplicaRecord::Since { epoch: since, .. } => epoch > since,
-            // The replica dates from the founding, or is completely removed.
+            // The replica dates from cluster initialization, or is completely removed.
             ReplicaRecord::Unknown => self.inner.store.groups().contains(&GroupId(shard.0)),
         })
     }
@@ -226,13 +226,13 @@ impl Directory {
         view: &View,
         history: &SplitHistory,
     ) -> Result<(), DirectoryError> {
-        // After a crash, the directory on disk must not be older than the removal that it demanded.
+        // After a crash, the metadata on disk must not be older than the removal that it demanded.
         self.make_durable(GROUP).await?;
         self.keep(shard.id, ReplicaRecord::Leaving).await?;
         let ranges = shards.stop(&self.as_kept(shard, view, history)?).await;
         self.inner.groups.forget(GroupId(shard.id.0), ranges).await?;
         self.keep(shard.id, ReplicaRecord::Unknown).await?;
-        tracing::info!(shard = shard.id.0, "a replica is removed");
+        tracing::info!(shard = shard.id.0, "removed a replica");
         Ok(())
     }
 
@@ -257,8 +257,8 @@ impl Directory {
         Ok(result.map_err(|_| DirectoryError::Stopped)??)
     }
 
-    /// Founds the keys' group in a cluster that is older than that feature, once every member knows it. Never returns
-    /// after that.
+    /// Initializes the key group in a cluster that predates that feature, once every member supports it. After that,
+    /// the future never completes.
     pub(super) async fn found_keys(&self, group: &Group) -> Result<Infallible, DirectoryError> {
         let mut views = self.views();
         let mut leadership = group.leadership();
@@ -270,7 +270,7 @@ impl Directory {
                 let voters: Vec<NodeId> = group.status().voters.into_iter().collect();
                 let keys = keys_group(voters.iter().take(factor));
                 if let Err(error) = propose(group, Kind::FoundKeys(keys)).await {
-                    tracing::debug!(error = &error as &dyn std::error::Error, "keys' group not proposed");
+                    tracing::debug!(error = &error as &dyn std::error::Error, "failed to propose the key group");
                 }
                 tokio::time::sleep(PAUSE).await;
                 continue;
@@ -286,7 +286,7 @@ impl Directory {
     }
 }
 
-/// The shards that had the slots of others before a split.
+/// The shards that owned other shards' slots before a split.
 #[derive(Default)]
 struct Predecessors<'a> {
     history: SplitHistory,
@@ -307,7 +307,7 @@ impl Predecessors<'_> {
     }
 }
 
-/// Returns the number of replicas for a missing keys' group, once every member knows the command: an older release
+/// Returns the number of replicas for a missing key group, once every member supports the command: an older release
 /// would stop at it.
 fn lacking(view: &View) -> Option<usize> {
     let ready = view.map.keys.is_none() && view.knows(Feature::KeysGroup);
@@ -318,9 +318,9 @@ fn lacking(view: &View) -> Option<usize> {
 /// This node's record of its replica of a shard.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum ReplicaRecord {
-    /// No record: there is no replica, or it dates from the founding.
+    /// No record: there is no replica, or it dates from cluster initialization.
     Unknown,
-    /// The replica was created at this epoch of the directory, and votes from this index of its log on.
+    /// The replica was created at this metadata epoch, and votes from this log index on.
     Since { epoch: u64, members_at: u64 },
     /// The replica is being removed.
     Leaving,
@@ -346,8 +346,8 @@ fn record_from_bytes(stored: Option<&[u8]>) -> Result<ReplicaRecord, DirectoryEr
             .map(|(epoch, members_at)| ReplicaRecord::Since { epoch, members_at }),
     };
     record.ok_or_else(|| DirectoryError::Stored {
-        what: "mark of a replica",
-        why: format!("{stored:02x?} is no mark"),
+        what: "replica record",
+        why: format!("{stored:02x?} is not a valid record"),
     })
 }
 
@@ -360,7 +360,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mark_that_cannot_be_read_lets_nothing_go() {
+    fn an_unreadable_replica_record_is_an_error() {
         let kept = [
             ReplicaRecord::Unknown,
             ReplicaRecord::Leaving,

@@ -1,19 +1,19 @@
-//! Splitting of a shard: a new shard takes over the upper part of its slots, without moving the data below them.
+//! Shard splits: a new shard takes over the upper part of a shard's slots, without moving their data.
 //!
 //! | step | actor | action |
 //! | --- | --- | --- |
-//! | 1 | directory's leader | commits the plan of the split (`PlanSplit`), when an operator or the settings demand it |
-//! | 2 | shard's leader | copies the records that the new shard needs, while requests continue |
-//! | 3 | directory's leader | learns that the copy is complete, and adds the new shard to the map (`Part`) |
-//! | 4 | shard's leader | logs that the slots are gone; each replica then starts the new shard's replica beside it |
-//! | 5 | shard's leader | removes the copied records, once the new shard has a leader |
+//! | 1 | metadata leader | commits the plan of the split (`PlanSplit`), when an operator or the settings demand it |
+//! | 2 | shard leader | copies the records that the new shard needs, while requests continue |
+//! | 3 | metadata leader | learns that the copy is complete, and adds the new shard to the map (`Part`) |
+//! | 4 | shard leader | logs that the slots are released; each node then starts its replica of the new shard |
+//! | 5 | shard leader | removes the copied records, once the new shard has a leader |
 //!
-//! All lasting state is in the log and the directory, so the next leader can continue. Between step 3 and the first
-//! leader of the new shard, requests for its slots wait; that is why step 2 comes before step 3.
+//! All durable state is in the log and the cluster metadata, so the next leader can resume. From step 3 until the new
+//! shard has elected a leader, requests for its slots wait; that is why step 2 comes before step 3.
 //!
-//! Invariants: a node takes part in one split at a time; the replicas of a shard stay where they are from step 1 until
-//! the new shard has had a leader; a replica that received a snapshot instead of copying has no vote for the new shard's
-//! first leader.
+//! Invariants: a node takes part in one split at a time; a shard's replicas do not move from step 1 until the new shard
+//! has had a leader; a replica that received a snapshot instead of copying does not vote in the new shard's first
+//! election.
 
 use super::{Directory, DirectoryError, KEYS_GROUP, Placement, Shards, View, merge::is_merging};
 use banyan_model::{
@@ -31,14 +31,14 @@ use std::{
 };
 use tokio::time::{sleep, timeout};
 
-/// Interval of checks without a wake-up.
+/// Interval between checks while the metadata does not change.
 const PERIOD: Duration = Duration::from_millis(500);
-/// Longest pause between two steps. The shard gets at least as much time for requests as the last step took, up to this
+/// Maximum delay between two steps. The shard gets at least as much time for requests as the last step took, up to this
 /// limit.
 const BREATH_MAX: Duration = Duration::from_millis(50);
-/// Time to wait for a replica that lags. Without it the new shard starts with one replica less.
+/// Time to wait for a lagging replica. Without that replica, the new shard starts with one replica fewer.
 const LEVEL_WITHIN: Duration = Duration::from_secs(30);
-/// A replica that lags by fewer entries receives the copied records in a moment.
+/// A replica that lags by fewer entries will receive the copied records shortly.
 const BEHIND_MAX: u64 = 500;
 /// Interval of checks for the new shard's leader; interval and number of its first elections.
 const LOOK: Duration = Duration::from_millis(20);
@@ -48,16 +48,16 @@ const CAMPAIGNS: u32 = 20;
 const MEASURED_EVERY: Duration = Duration::from_secs(600);
 const MEASURE_PERIOD: Duration = Duration::from_secs(60);
 
-/// A leader's information on shards that may be split, for the directory's leader.
+/// A shard leader's data on split candidates, which it reports to the metadata leader.
 #[derive(Default)]
 pub(super) struct SplitCandidates {
-    /// Splits whose data is copied, with the time since when, and whether the replicas have caught up.
+    /// Splits whose data is copied, with the completion time and whether the replicas have caught up.
     ready: BTreeMap<ShardId, (v1::PlannedSplit, Instant, bool)>,
     sizes: BTreeMap<ShardId, (v1::Halves, Instant)>,
     writes: BTreeMap<ShardId, v1::Halves>,
 }
 
-/// The information on one shard.
+/// The split report for one shard.
 #[derive(Default)]
 pub(super) struct Report {
     pub(super) ready: Option<v1::PlannedSplit>,
@@ -65,8 +65,8 @@ pub(super) struct Report {
     pub(super) writes: Option<v1::Halves>,
 }
 
-/// Returns the directory's state with planned splits, without those of shards that cannot be split now. `together`: they
-/// may run at the same time as others.
+/// Returns the metadata with planned splits, omitting shards that cannot be split now. If `together` is true, the
+/// splits may run concurrently with others.
 pub(super) fn plan(
     mut state: v1::DirectoryState,
     splits: &[v1::PlannedSplit],
@@ -93,8 +93,8 @@ pub(super) fn plan(
     state
 }
 
-/// Returns the reason why a shard cannot be split now and what to do instead, if there is one. `together`: it may be
-/// split while shards on other nodes are.
+/// Returns the reason why a shard cannot be split now, with the remedy, if there is such a reason. If `together` is
+/// true, the shard may be split concurrently with shards on other nodes.
 pub(super) fn refusal(shards: &[Shard], plan: &v1::PlannedSplit, together: bool) -> Option<String> {
     let Some(shard) = shards.iter().find(|shard| shard.id.0 == plan.shard) else {
         return Some(format!("there is no shard {}", plan.shard));
@@ -104,13 +104,13 @@ pub(super) fn refusal(shards: &[Shard], plan: &v1::PlannedSplit, together: bool)
     let shares_node = |other: &Shard| other.replicas.iter().any(|node| shard.replicas.contains(node));
     let is_before = |other: &&Shard| is_splitting(other) && (!together || shares_node(other));
     if let Some(other) = shards.iter().find(is_before) {
-        return Some(format!("shard {} is being split: wait until that is over", other.id.0));
+        return Some(format!("shard {} is being split: wait until the split has finished", other.id.0));
     }
     if shard.moving || !shard.leaving.is_empty() {
-        return Some(format!("shard {} is moving: wait until it has arrived", plan.shard));
+        return Some(format!("shard {} is moving: wait until the move has finished", plan.shard));
     }
     if first == last {
-        return Some(format!("shard {} has one slot, which cannot be split", plan.shard));
+        return Some(format!("shard {} has only one slot and cannot be split", plan.shard));
     }
     if plan.at != 0 && !(first + 1..=last).contains(&plan.at) {
         return Some(format!(
@@ -127,7 +127,7 @@ fn is_splitting(shard: &Shard) -> bool {
     shard.split.is_some() || shard.is_unborn()
 }
 
-/// Returns the directory's state after the new shard has received its slots.
+/// Returns the metadata after the new shard has received its slots.
 pub(super) fn part(mut state: v1::DirectoryState, plan: v1::PlannedSplit) -> v1::DirectoryState {
     let is_it = |shard: &v1::ShardInfo| {
         shard.split.is_some_and(|split| (split.shard, split.child) == (plan.shard, plan.child))
@@ -165,13 +165,13 @@ pub(super) async fn lead_first(group: Group) {
 }
 
 impl Directory {
-    /// Carries out planned splits of the shards that this node leads.
+    /// Executes the planned splits of the shards that this node leads.
     pub(super) async fn split_shards<S: Shards>(&self, shards: &S) -> Result<Infallible, DirectoryError> {
         let mut views = self.views();
         loop {
             let view = views.borrow_and_update().clone();
             let all = view.as_ref().map_or(&[][..], |view| &view.map.shards.shards);
-            // Only a change of the directory costs a look at all shards of the cluster.
+            // All shards of the cluster are scanned only when the metadata changes.
             let history = SplitHistory::of(all);
             let local =
                 view.iter().flat_map(|view| view.placed_on(self.node()).map(move |shard| (view, shard.id)));
@@ -187,22 +187,23 @@ impl Directory {
         }
     }
 
-    /// Records the writes of a shard on this node. If this node leads it, it is opened again or split where that is due.
+    /// Records the write count of a local shard. If this node leads the shard, also reopens or splits it when that is
+    /// due.
     async fn check_shard<S: Shards>(&self, shards: &S, view: &View, id: ShardId, is_listed: bool) {
         if let Some(writes) = shards.writes(id) {
             self.inner.splits.lock().writes.insert(id, writes);
         }
         let Some(group) = self.led(id.0) else { return };
         if let Err(error) = self.reopen(shards, view, id).await {
-            tracing::debug!(shard = id.0, error = &*error as &dyn Error, "a shard is opened later");
+            tracing::debug!(shard = id.0, error = &*error as &dyn Error, "failed to reopen the shard; will retry");
         }
         if let Err(error) = self.split(shards, id, &group, is_listed).await {
-            tracing::debug!(shard = id.0, error = &*error as &dyn Error, "a split goes on later");
+            tracing::debug!(shard = id.0, error = &*error as &dyn Error, "split step failed; will retry");
         }
     }
 
-    /// Advances the split of a shard as far as possible now. `is_listed`: the directory names the shard as one that is
-    /// being split.
+    /// Advances the split of a shard as far as currently possible. `is_listed` is true if the metadata lists the shard
+    /// as being split.
     async fn split<S: Shards>(
         &self,
         shards: &S,
@@ -228,11 +229,11 @@ impl Directory {
             let repeats = matches!((&step, progress), (SplitStep::Part(..), SplitProgress::Parted(_)));
             let next = shards.split(id, step).await?;
             if next != progress {
-                tracing::info!(shard = id.0, progress = ?next, "splits");
+                tracing::info!(shard = id.0, progress = ?next, "shard split advanced");
             }
             progress = next;
             if repeats {
-                // The new shard has no leader yet; the next round looks again.
+                // The new shard has no leader yet; the next round checks again.
                 return Ok(());
             }
             sleep(if is_copying { start.elapsed().min(BREATH_MAX) } else { LOOK }).await;
@@ -261,7 +262,7 @@ impl Directory {
             (SplitProgress::Done | SplitProgress::Copying, Some(split), _) => {
                 let at = match (split.at, progress) {
                     (None, SplitProgress::Done) => Some(self.middle(shards, shard).await?),
-                    // The slot was stored when copying began.
+                    // The slot was stored when copying started.
                     (at, _) => at,
                 };
                 Some(SplitStep::Prepare(PlannedSplit { at, ..split }))
@@ -287,12 +288,12 @@ impl Directory {
         shard: &Shard,
     ) -> Result<Slot, Box<dyn Error + Send + Sync>> {
         let size = shards.measure(shard.id).await?;
-        // At least one slot must go, and at least one must stay.
+        // Each side must get at least one slot.
         Ok(Slot(size.middle.clamp(shard.first.0 + 1, shard.last.0)))
     }
 
-    /// Records for the directory's leader that a shard can be split: all replicas have caught up, or one of them did
-    /// not in time.
+    /// Records for the metadata leader that a shard is ready to split. The split is reported once all replicas have
+    /// caught up, or after `LEVEL_WITHIN`.
     fn is_ready(&self, split: v1::PlannedSplit, status: &GroupStatus) {
         let is_level = self.are_level(status);
         let mut splits = self.inner.splits.lock();
@@ -303,7 +304,7 @@ impl Directory {
         splits.ready.insert(ShardId(split.shard), (split, since, is_level));
     }
 
-    /// Returns true if all replicas of a group that this node leads answer and have nearly all entries.
+    /// Returns true if all replicas of a group that this node leads respond and have nearly all entries.
     pub(super) fn are_level(&self, status: &GroupStatus) -> bool {
         let last = status.last_index.unwrap_or_default();
         let is_level = |node: &NodeId| {
@@ -314,12 +315,12 @@ impl Directory {
         status.voters.iter().all(is_level)
     }
 
-    /// Returns the size in octets of a shard that this node leads, as last measured.
+    /// Returns the size in bytes of a shard that this node leads, as last measured.
     pub fn size(&self, shard: u64) -> Option<u64> {
         self.inner.splits.lock().sizes.get(&ShardId(shard)).map(|(size, _)| size.amount)
     }
 
-    /// Returns the report on a shard that this node leads, for the directory's leader.
+    /// Returns the report on a shard that this node leads, for the metadata leader.
     pub(super) fn split_report(&self, shard: u64) -> Report {
         let splits = self.inner.splits.lock();
         let is_due =
@@ -363,7 +364,7 @@ impl Directory {
                         tracing::debug!(
                             shard = shard.id.0,
                             error = &*error as &dyn Error,
-                            "a shard is not measured"
+                            "failed to measure the shard's size"
                         );
                     }
                 }
@@ -382,7 +383,7 @@ pub(super) struct SplitPlanner {
 struct Writes {
     amount: u64,
     at: Instant,
-    /// Time since when the rate has been too high.
+    /// Time since which the rate has been too high.
     busy: Option<Instant>,
 }
 
@@ -394,8 +395,8 @@ const COUNTED_EVERY: Duration = Duration::from_secs(1);
 const SIDE_MIN_PERCENT: u32 = 10;
 
 impl SplitPlanner {
-    /// Returns the shards to split now, and the slots: one, or with `together` as many as have no node in common. The new
-    /// ones have no numbers yet. `reports` come from leaders.
+    /// Returns the shards to split now, with their split slots: one shard or, with `together`, any number that share no
+    /// node. The new shards have no numbers yet. `reports` come from shard leaders.
     pub(super) fn next<'a>(
         &mut self,
         placement: &Placement,
@@ -495,7 +496,7 @@ mod tests {
         };
         let numbers =
             |splits: &[v1::PlannedSplit]| splits.iter().map(|split| split.shard).collect::<Vec<_>>();
-        assert_eq!(numbers(&splits(false)), [1], "some member knows only one split at a time");
+        assert_eq!(numbers(&splits(false)), [1], "some member supports only one split at a time");
         assert_eq!(numbers(&splits(true)), [1, 3, 4]);
 
         let state =
@@ -523,7 +524,7 @@ mod tests {
             (&placement, shards(), halves(101, 5_000, 50), planned),
             (&placement, shards(), halves(100, 5_000, 50), None),
             (&off, shards(), halves(101, 5_000, 50), None),
-            // All data is in one place.
+            // Nearly all data is on one side.
             (&placement, shards(), halves(101, 5_000, 95), None),
             // Measured before the last split.
             (&placement, shards(), halves(101, 500, 50), None),
@@ -537,12 +538,12 @@ mod tests {
                 splits.first().copied()
             };
             assert_eq!(next(true), expected, "{size:?}");
-            assert_eq!(next(false), None, "a replica is away");
+            assert_eq!(next(false), None, "a replica is unreachable");
         }
     }
 
     #[test]
-    fn a_shard_is_split_when_it_had_too_much_to_do_for_a_minute() {
+    fn a_shard_is_split_after_exceeding_the_write_limit_for_a_minute() {
         let placement = Placement { split_above_writes: 10, ..Placement::default() };
         let mut wanted = SplitPlanner::default();
         let begun = Instant::now();
@@ -556,7 +557,7 @@ mod tests {
         let busy: Vec<bool> = (0..=60).map(|after| look(after, after * 11)).collect();
         assert!(busy.iter().all(|is_due| !is_due), "not before a minute is over");
         assert!(!look(61, 60 * 11));
-        assert!((62..=121).all(|after| !look(after, after * 11)), "it begins anew");
+        assert!((62..=121).all(|after| !look(after, after * 11)), "the minute starts again");
         assert!(look(122, 122 * 11));
     }
 }

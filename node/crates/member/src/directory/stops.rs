@@ -1,8 +1,8 @@
-//! Permission to stop. If many nodes are told to stop at the same time, as when an upgrade replaces several at once, only
-//! those go whose shards keep a majority; the others serve on until these are back.
+//! Shutdown coordination. If many nodes are told to stop at the same time, as when an upgrade replaces several of them,
+//! only those whose shards keep a quorum may stop. The others keep serving until the stopped nodes are back.
 //!
-//! The directory's leader gives the permission, and keeps in memory who has it. A new leader knows nobody, so those who are
-//! stopping and still connected could be counted on for a moment; it answers only after [`SETTLED_AFTER`].
+//! The metadata leader grants the permission and tracks the grants in memory. A new leader knows of no grants, and
+//! could briefly count on nodes that are stopping but still connected, so it responds only after [`SETTLED_AFTER`].
 
 use super::{Directory, NeighbourError, Neighbours, View};
 use banyan_model::placement::NodeId;
@@ -11,32 +11,32 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Time for which a new leader of the directory gives no permission.
+/// Time for which a new metadata leader grants no permission.
 const SETTLED_AFTER: Duration = Duration::from_secs(2);
-/// Age of a question up to which its node counts as one that is to stop.
+/// Time after its last request for which a node counts as wanting to stop.
 const ASKED_WITHIN: Duration = Duration::from_secs(5);
 
-/// Nodes that are stopping, as the directory's leader knows them.
+/// The metadata leader's record of stopping nodes.
 #[derive(Debug, Default)]
 pub(super) struct Stops {
-    /// The term in which this node leads, and since when.
+    /// The term in which this node leads, and when its leadership started.
     term: Option<(u64, Instant)>,
-    /// Nodes that may stop, with the number of their link: they are back when they have another one.
+    /// Nodes that may stop, with their link number. A node is back once it has a different link number.
     allowed: BTreeMap<NodeId, Option<u64>>,
-    /// When each node asked last.
+    /// Time of each node's last request.
     asked: BTreeMap<NodeId, Instant>,
 }
 
 impl Stops {
-    /// This node leads the directory in this term.
+    /// Records that this node is the metadata leader in this term.
     fn lead(&mut self, term: u64, now: Instant) {
         if self.term.is_none_or(|(known, _)| known != term) {
             *self = Stops { term: Some((term, now)), ..Stops::default() };
         }
     }
 
-    /// Returns true if a node may stop now. `voters`: those of the directory; `link`: the number of the link to a node, `None`:
-    /// it is away.
+    /// Returns true if a node may stop now. `voters` are the metadata group's voters. `link` returns the number of the
+    /// link to a node, or `None` if the node is unreachable.
     fn allow(
         &mut self,
         view: &View,
@@ -54,7 +54,7 @@ impl Stops {
             let others = replicas.iter().filter(|other| **other != node && stays(other)).count();
             others > replicas.len() / 2
         });
-        // Nobody has to serve on if all are to stop.
+        // No node has to keep serving if the whole cluster is stopping.
         let are_all_to_stop =
             view.map.members.keys().all(|member| self.asked.contains_key(member) || !stays(member));
         let is_allowed = keeps_majority || are_all_to_stop;
@@ -66,13 +66,13 @@ impl Stops {
 }
 
 impl Directory {
-    /// Returns true if this node may stop without taking the majority from a shard.
+    /// Returns true if this node can stop without a shard losing its quorum.
     ///
     /// # Errors
-    /// The directory has no leader that answers.
+    /// The metadata group has no responsive leader.
     pub async fn may_stop<N: Neighbours>(&self, neighbours: &N) -> Result<bool, NeighbourError> {
         let me = self.node();
-        let nobody = || NeighbourError { address: "the directory".to_owned(), why: "no leader".to_owned() };
+        let nobody = || NeighbourError { address: "the metadata group".to_owned(), why: "no leader".to_owned() };
         let leader = self.group().and_then(|group| group.leader()).ok_or_else(nobody)?;
         if leader == me {
             return self.allow_stop(me).ok_or_else(nobody);
@@ -80,7 +80,8 @@ impl Directory {
         neighbours.may_stop(&self.address_of(leader), me).await
     }
 
-    /// Answers a node that is told to stop. `None`: this node does not lead the directory, or only since a moment ago.
+    /// Decides whether a node may stop. Returns `None` if this node is not the metadata leader, or has only just become
+    /// it.
     pub fn allow_stop(&self, node: NodeId) -> Option<bool> {
         let now = Instant::now();
         let group = self.group()?;
@@ -92,7 +93,7 @@ impl Directory {
             return None;
         }
         stops.lead(leadership.term, now);
-        // A single node waits for nobody.
+        // A single-node cluster does not need to wait.
         let is_settled = stops.term.is_some_and(|(_, since)| now.duration_since(since) >= SETTLED_AFTER);
         if !is_settled && view.map.members.len() > 1 {
             return None;
@@ -101,7 +102,7 @@ impl Directory {
         Some(stops.allow(&view, &voters, node, link, now))
     }
 
-    /// Records since when this node leads the directory.
+    /// Records when this node became the metadata leader.
     pub(super) fn begin_to_lead(&self, term: u64) {
         self.inner.stops.lock().lead(term, Instant::now());
     }
@@ -126,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn only_those_stop_whom_no_shard_needs_until_the_others_are_back() {
+    fn a_node_may_stop_only_if_its_shards_keep_a_quorum() {
         // Shard 1 is on nodes 1 to 3, shard 2 on 2 to 4, and so on.
         let view = view(9, 9);
         let mut stops = Stops::default();
@@ -136,7 +137,7 @@ mod tests {
             stops.allow(&view, &[], NodeId(node), |node| links.get(&node).copied(), now)
         };
         assert_eq!((1..=8).filter(|node| may(&links, *node)).collect::<Vec<_>>(), [1, 4, 7]);
-        // It is away, and then back.
+        // Node 1 disconnects and then reconnects.
         links.remove(&NodeId(1));
         assert!(!may(&links, 2));
         links.insert(NodeId(1), 10);
@@ -145,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn if_all_are_to_stop_nobody_waits() {
+    fn no_node_waits_if_all_are_stopping() {
         let view = view(3, 1);
         let mut stops = Stops::default();
         let now = Instant::now();

@@ -1,4 +1,4 @@
-//! Directories of several nodes in one process: they call each other directly, and two tasks connect each pair.
+//! Several nodes' `Directory` instances in one process: they call each other directly, and two tasks connect each pair.
 
 #![allow(clippy::unwrap_used)]
 
@@ -25,7 +25,7 @@ use tokio::task::JoinHandle;
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Directories by address.
+/// `Directory` instances by address.
 #[derive(Clone, Default)]
 struct Net {
     nodes: Arc<Mutex<BTreeMap<String, Directory>>>,
@@ -303,12 +303,12 @@ impl Cluster {
         self.nodes.insert(id, Node { directory, links, groups, store, run });
     }
 
-    /// Removes a node and its disk at once.
+    /// Removes a node together with its disk.
     async fn lose(&mut self, id: u64) {
         let node = self.nodes.remove(&id).unwrap();
         self.net.nodes.lock().retain(|_, other| other.node() != NodeId(id));
         node.run.abort();
-        // The task was cancelled, or had ended.
+        // The task was canceled, or had already exited.
         let _ = node.run.await;
         node.groups.shutdown().await;
         tokio::task::spawn_blocking(move || node.store.close().unwrap()).await.unwrap();
@@ -367,12 +367,12 @@ impl Cluster {
                     return Ok(copy);
                 }
             }
-            Err(format!("waited in vain for a leader of {group}"))
+            Err(format!("timed out waiting for a leader of {group}"))
         })
         .await
     }
 
-    /// Returns the error with which a node ended.
+    /// Returns the error with which a node exited.
     async fn ended(&mut self, id: u64) -> DirectoryError {
         let node = self.nodes.remove(&id).unwrap();
         let ended = tokio::time::timeout(PATIENCE, node.run).await.unwrap().unwrap();
@@ -422,13 +422,13 @@ fn pump(mut outgoing: banyan_raft::FrameStream, incoming: banyan_raft::FrameSink
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn founders_found_one_cluster() {
+async fn initial_members_initialize_one_cluster() {
     let cluster = Cluster::founded().await;
     let view = cluster.all_agree().await;
     assert_ne!(view.state.cluster, 0);
     assert_eq!(view.map.members.len(), 3);
     assert_eq!(view.map.shards.shards.len(), 2);
-    assert_eq!(view.map.keys.as_ref().map(|keys| keys.replicas.len()), Some(3), "and its keys' group");
+    assert_eq!(view.map.keys.as_ref().map(|keys| keys.replicas.len()), Some(3), "and its key group");
     assert_eq!(view.map.scl.base, "/m2m");
     for node in cluster.nodes.values() {
         assert_eq!(node.directory.cluster(), view.state.cluster);
@@ -439,13 +439,13 @@ async fn founders_found_one_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_is_founded_once() {
+async fn a_cluster_is_initialized_only_once() {
     let mut cluster = Cluster::founded().await;
     let before = cluster.all_agree().await;
     cluster.stop_all().await;
     let founders = ["a:1", "b:1", "c:1"];
     for (id, address) in (1..).zip(founders) {
-        // Other founding settings have no effect after the founding, and are no reason to refuse.
+        // After initialization, different initial settings have no effect and cause no rejection.
         let mut config = config(address, &founders);
         config.founding.shards = 9;
         cluster.start(id, config).await;
@@ -456,19 +456,19 @@ async fn a_cluster_is_founded_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn founders_with_different_lists_refuse_each_other() {
+async fn initial_members_with_different_lists_reject_each_other() {
     let mut cluster = Cluster::default();
     cluster.start(1, config("a:1", &["a:1", "b:1"])).await;
     cluster.start(2, config("b:1", &["a:1", "b:1", "c:1"])).await;
     for (_, node) in std::mem::take(&mut cluster.nodes) {
         let ended = tokio::time::timeout(PATIENCE, node.run).await.unwrap().unwrap();
         assert!(matches!(ended, DirectoryError::Founding(FoundingError::Differs { .. })), "{ended}");
-        assert_eq!(node.directory.cluster(), 0, "nothing was founded");
+        assert_eq!(node.directory.cluster(), 0, "no cluster was initialized");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_founder_that_lost_its_data_does_not_found_again() {
+async fn an_initial_member_that_lost_its_data_does_not_initialize_again() {
     let mut cluster = Cluster::founded().await;
     let lost = cluster.nodes.remove(&3).unwrap();
     lost.run.abort();
@@ -480,10 +480,10 @@ async fn a_founder_that_lost_its_data_does_not_found_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_founder_that_lost_its_data_is_told_so_by_a_member_with_other_settings_too() {
+async fn an_initial_member_that_lost_its_data_detects_the_cluster_despite_different_settings() {
     let mut cluster = Cluster::founded().await;
     cluster.stop_all().await;
-    // Members need no list of founders any more.
+    // Existing members no longer need the list of initial members.
     for (id, address) in [(1, "a:1"), (2, "b:1")] {
         cluster.start(id, config(address, &[])).await;
     }
@@ -494,7 +494,7 @@ async fn a_founder_that_lost_its_data_is_told_so_by_a_member_with_other_settings
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_further_node_joins_as_a_learner_and_reads_the_directory() {
+async fn a_new_node_joins_as_a_learner_and_reads_the_metadata() {
     let mut cluster = Cluster::founded().await;
     let joining = Config { join: vec!["b:1".to_owned(), "a:1".to_owned()], ..config("d:1", &[]) };
     cluster.start(4, joining).await;
@@ -508,7 +508,7 @@ async fn a_further_node_joins_as_a_learner_and_reads_the_directory() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_moved_says_so() {
+async fn a_node_reports_its_new_address() {
     let mut cluster = Cluster::founded().await;
     cluster.stop_all().await;
     for (id, address) in [(1, "a:1"), (2, "b:1"), (3, "c:2")] {
@@ -531,16 +531,16 @@ async fn a_node_that_moved_says_so() {
 }
 
 #[tokio::test]
-async fn a_founder_stands_in_its_own_list() {
+async fn an_initial_member_must_be_in_its_own_list() {
     let mut cluster = Cluster::default();
     cluster.start(1, config("a:1", &["b:1", "c:1"])).await;
     let node = cluster.nodes.remove(&1).unwrap();
     let ended = tokio::time::timeout(PATIENCE, node.run).await.unwrap().unwrap();
-    assert!(matches!(ended, DirectoryError::Config { setting: "founders", .. }), "{ended}");
+    assert!(matches!(ended, DirectoryError::Config { setting: "initial_members", .. }), "{ended}");
 }
 
 #[tokio::test]
-async fn a_node_without_a_cluster_needs_founders_or_members() {
+async fn a_node_without_a_cluster_needs_initial_members_or_join() {
     let mut cluster = Cluster::default();
     cluster.start(1, config("a:1", &[])).await;
     let node = cluster.nodes.remove(&1).unwrap();
@@ -549,8 +549,8 @@ async fn a_node_without_a_cluster_needs_founders_or_members() {
 }
 
 impl Cluster {
-    /// Waits until the shards and the keys' group are on these nodes, nothing moves any more, and no other node has
-    /// data of them.
+    /// Waits until the shards and the key group are on these nodes, all moves have finished, and no other node has
+    /// their data.
     async fn settled_on(&self, nodes: &[u64]) -> Arc<View> {
         until_some("the shards to settle", || {
             let view = self.nodes[&nodes[0]].directory.views().borrow().clone()?;
@@ -577,7 +577,7 @@ impl Cluster {
                 answer => return answer,
             }
         }
-        panic!("nobody leads the directory");
+        panic!("the metadata group has no leader");
     }
 
     async fn drain(&self, node: u64, draining: bool) -> Result<(), ChangeRefused> {
@@ -591,7 +591,7 @@ impl Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn shards_go_to_who_joins_and_from_who_drains() {
+async fn shards_move_to_joining_nodes_and_off_drained_nodes() {
     let mut cluster = Cluster::founded().await;
     let refused = cluster.drain(1, true).await;
     let Err(ChangeRefused::Refused(why)) = refused else { panic!("{refused:?}") };
@@ -602,19 +602,19 @@ async fn shards_go_to_who_joins_and_from_who_drains() {
     cluster.drain(1, true).await.unwrap();
     let view = cluster.settled_on(&[2, 3, 4]).await;
     for shard in view.map.shards.shards.iter().chain(&view.map.keys) {
-        let leader = until_some("the shard to be led by whom it shall", || {
+        let leader = until_some("the preferred replica to lead the shard", || {
             let leader = cluster.nodes[&2].groups.get(GroupId(shard.id.0))?.leader()?;
             (leader == shard.replicas[0]).then_some(leader)
         });
         assert_ne!(leader.await, NodeId(1));
     }
-    until_some("the directory to be voted for by others", || {
+    until_some("the metadata group to replace the drained voter", || {
         let status = cluster.nodes[&2].directory.group()?.status();
         (status.voters == [2, 3, 4].map(NodeId).into() && status.learners == [NodeId(1)].into()).then_some(())
     })
     .await;
 
-    // And back: a replica that was removed there is created anew.
+    // Move back: a replica that was removed from node 1 is created again.
     cluster.drain(1, false).await.unwrap();
     cluster.drain(2, true).await.unwrap();
     cluster.settled_on(&[1, 3, 4]).await;
@@ -622,14 +622,14 @@ async fn shards_go_to_who_joins_and_from_who_drains() {
     let remove = v1::place_question::Kind::Remove(v1::RemoveMember { node: 2 });
     cluster.ask(remove.clone()).await.unwrap();
     cluster.ask(remove).await.unwrap();
-    until_some("the node to be no member", || {
+    until_some("the node to leave the metadata group", || {
         let status = cluster.nodes[&3].directory.group()?.status();
         (!status.voters.contains(&NodeId(2)) && !status.learners.contains(&NodeId(2))).then_some(())
     })
     .await;
     // The removed node cannot return.
     let info = cluster.nodes[&2].directory.info();
-    let reply = until_some("an answer of the leader", || {
+    let reply = until_some("a metadata leader", || {
         let leader = cluster
             .nodes
             .values()
@@ -670,7 +670,7 @@ async fn a_node_that_is_gone_for_long_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn changes_at_the_same_time_are_all_carried_out() {
+async fn concurrent_changes_are_all_applied() {
     use v1::place_question::Kind;
     let cluster = Cluster::founded().await;
     let prefer = |node| cluster.ask(Kind::Prefer(v1::ReplicaOf { shard: 1, node }));
@@ -685,7 +685,7 @@ async fn changes_at_the_same_time_are_all_carried_out() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_cannot_be_placed_is_refused_with_what_to_do() {
+async fn impossible_placements_are_rejected_with_a_remedy() {
     let cluster = Cluster::founded().await;
     let refused = async |kind| match cluster.ask(kind).await {
         Err(ChangeRefused::Refused(why)) => why,
@@ -709,7 +709,7 @@ async fn what_cannot_be_placed_is_refused_with_what_to_do() {
         ),
         (
             Kind::Move(v1::MoveReplica { shard: 1, from: 1, to: 2 }),
-            "node 0000000000000002 has a replica of shard 1 already",
+            "node 0000000000000002 already has a replica of shard 1",
         ),
         (Kind::Remove(v1::RemoveMember { node: 3 }), "node 0000000000000003 has 3 replicas: drain it first"),
         (
@@ -723,7 +723,7 @@ async fn what_cannot_be_placed_is_refused_with_what_to_do() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_member_does_not_know_waits_for_it_and_what_is_used_shuts_others_out() {
+async fn features_wait_for_all_members_and_then_exclude_older_releases() {
     let older = || Release { version: "0.0.9".to_owned(), features: Vec::new() };
     let founders = ["a:1", "b:1", "c:1"];
     let placement = Placement { features_after: Duration::from_millis(1), ..Placement::default() };
@@ -737,12 +737,12 @@ async fn what_a_member_does_not_know_waits_for_it_and_what_is_used_shuts_others_
     let enable = |name: &str| v1::place_question::Kind::Enable(name.to_owned());
     let drain = v1::place_question::Kind::Drain(v1::DrainMember { node: 1, draining: true });
     for (kind, expected) in [
-        (drain.clone(), "some member runs a release that knows nothing of it"),
+        (drain.clone(), "the feature `placement` is not enabled"),
         (
             enable("placement"),
-            "node 0000000000000003 at c:1 runs release 0.0.9, which does not know placement",
+            "node 0000000000000003 at c:1 runs release 0.0.9, which does not support placement",
         ),
-        (enable("tides"), "no member knows a feature tides"),
+        (enable("tides"), "no member supports a feature named tides"),
     ] {
         let refused = cluster.ask(kind).await;
         let Err(ChangeRefused::Refused(why)) = refused else { panic!("{refused:?}") };
@@ -758,12 +758,12 @@ async fn what_a_member_does_not_know_waits_for_it_and_what_is_used_shuts_others_
     let nodes = &cluster.nodes;
     until_some("the features to be used", || {
         let view = nodes[&3].directory.views().borrow().clone()?;
-        // The last one waits for shards that have entered their SCLs.
+        // The last feature waits until the shards have indexed their SCLs.
         let mut all = Feature::ALL.iter().filter(|feature| **feature != Feature::LinkIndexComplete);
         all.all(|feature| view.knows(*feature)).then_some(())
     })
     .await;
-    until_some("every log to say so", || {
+    until_some("every log to record the features", || {
         let groups =
             nodes.values().flat_map(|node| [1, 2, KEYS_GROUP].map(|group| node.groups.get(GroupId(group))));
         let mut groups = groups.collect::<Option<Vec<_>>>()?.into_iter();
@@ -795,7 +795,7 @@ async fn what_a_member_does_not_know_waits_for_it_and_what_is_used_shuts_others_
     store.close().unwrap();
 }
 
-/// Settings shared by all nodes: three founders, and the addresses to join.
+/// Settings shared by all nodes: three initial members, and the addresses to join.
 fn same_for_all(address: &str) -> Config {
     Config { join: vec![ALL.to_owned()], ..config(address, &["a:1", "b:1", "c:1"]) }
 }
@@ -812,7 +812,7 @@ impl Cluster {
         cluster
     }
 
-    /// Returns the numbers of clusters that became active: those of which a node has the directory.
+    /// Returns the numbers of the clusters that became active, meaning that some node has their metadata.
     fn alive(&self) -> BTreeSet<u64> {
         let views = self.nodes.values().map(|node| node.directory.views().borrow().clone());
         views.flatten().map(|view| view.state.cluster).collect()
@@ -820,13 +820,13 @@ impl Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_with_the_same_settings_are_one_cluster_and_a_founder_without_its_disk_joins_it() {
+async fn identical_settings_form_one_cluster_and_an_initial_member_without_its_disk_rejoins() {
     let mut cluster = Cluster::of_five().await;
     let before = cluster.all_agree().await;
     assert_eq!(before.map.members.len(), 5);
     assert_eq!(cluster.alive().len(), 1);
     cluster.lose(2).await;
-    // Its settings have changed since; they only count for founding.
+    // Its settings have changed since; they matter only for initialization.
     let mut changed = same_for_all("b:1");
     changed.founding.shards = 7;
     cluster.start(6, changed).await;
@@ -836,7 +836,7 @@ async fn nodes_with_the_same_settings_are_one_cluster_and_a_founder_without_its_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn founders_that_lost_their_disks_found_nothing_beside_members_that_are_there() {
+async fn initial_members_that_lost_their_disks_initialize_nothing_while_a_member_survives() {
     let mut cluster = Cluster::of_five().await;
     let before = cluster.all_agree().await.state.cluster;
     // Stop all nodes and lose three of five disks.
@@ -846,7 +846,7 @@ async fn founders_that_lost_their_disks_found_nothing_beside_members_that_are_th
     }
     // A member starts a little later, and then knows only that it has a cluster.
     tokio::time::sleep(Duration::from_secs(2)).await;
-    assert!(cluster.nodes.values().all(|node| node.directory.cluster() == 0), "nobody hurries");
+    assert!(cluster.nodes.values().all(|node| node.directory.cluster() == 0), "no node initializes a cluster early");
     cluster.start(4, same_for_all("d:1")).await;
     tokio::time::sleep(founding::SILENT_MAX).await;
     for (id, node) in &cluster.nodes {
@@ -856,7 +856,7 @@ async fn founders_that_lost_their_disks_found_nothing_beside_members_that_are_th
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whoever_loses_its_disk_while_a_cluster_is_founded_there_is_never_a_second_one() {
+async fn disk_loss_during_initialization_never_creates_a_second_cluster() {
     let addresses = ["a:1", "b:1", "c:1"];
     let mut founded = 0;
     let rounds = banyan_testkit::form::size(4, 8);
@@ -867,8 +867,8 @@ async fn whoever_loses_its_disk_while_a_cluster_is_founded_there_is_never_a_seco
             cluster.start(id, same_for_all(address)).await;
             tokio::time::sleep(Duration::from_millis(rand::random_range(0..40))).await;
         }
-        // Lose nodes one after the other, each at a random moment: before it has met the others, during founding, or
-        // just after.
+        // Lose nodes one after the other, each at a random moment: before it has met the others, during initialization,
+        // or just after.
         let losses = round % 4;
         for loss in 0..losses {
             let at = rand::random_range(0..3);
@@ -879,7 +879,7 @@ async fn whoever_loses_its_disk_while_a_cluster_is_founded_there_is_never_a_seco
             tokio::time::sleep(Duration::from_millis(rand::random_range(0..300))).await;
         }
         if losses == 0 {
-            // Nothing prevents the founding, and the test detects a cluster.
+            // Nothing prevents initialization, and the test detects a cluster.
             assert_eq!(cluster.all_agree().await.map.members.len(), 3);
         }
         let until = Instant::now() + Duration::from_secs(3);
@@ -891,11 +891,11 @@ async fn whoever_loses_its_disk_while_a_cluster_is_founded_there_is_never_a_seco
         founded += cluster.alive().len();
         cluster.stop_all().await;
     }
-    eprintln!("{founded} of {rounds} clusters were founded all the same");
+    eprintln!("{founded} of {rounds} clusters were initialized despite the losses");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_leaves_is_taken_off_the_list_when_it_is_gone_and_may_begin_anew() {
+async fn a_leaving_member_is_removed_once_it_is_gone_and_may_rejoin_as_a_new_node() {
     let mut cluster = Cluster::of_five().await;
     let leave = async |cluster: &Cluster, nodes: &[u64]| {
         let members = v1::LeaveMembers { nodes: nodes.to_vec() };
@@ -905,17 +905,17 @@ async fn who_leaves_is_taken_off_the_list_when_it_is_gone_and_may_begin_anew() {
                 answer => return answer,
             }
         }
-        panic!("nobody leads the directory");
+        panic!("the metadata group has no leader");
     };
     let refused = leave(&cluster, &[3, 4, 5]).await;
     assert!(
         matches!(&refused, Err(ChangeRefused::Refused(why)) if why.starts_with("2 nodes would be left")),
         "{refused:?}"
     );
-    // One of them is a voter of the directory.
+    // One of them is a voter of the metadata group.
     let begun = Instant::now();
     while leave(&cluster, &[3, 4]).await.unwrap() > 0 {
-        assert!(begun.elapsed() < PATIENCE, "they keep something");
+        assert!(begun.elapsed() < PATIENCE, "the leaving members still have replicas");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     let view = cluster.settled_on(&[1, 2, 5]).await;
@@ -944,14 +944,14 @@ async fn who_leaves_is_taken_off_the_list_when_it_is_gone_and_may_begin_anew() {
     assert!(!was_emptied(&cluster, 4, &[]).await, "it has nowhere to go");
     assert!(!was_emptied(&cluster, 1, &[ALL]).await, "it is a member");
     assert!(!was_emptied(&cluster, 9, &[ALL]).await, "nobody knows it");
-    // One dissenting node is enough to keep a folder.
+    // One dissenting node is enough to keep a data directory.
     cluster.nodes[&2].directory.inner.given_up.send_replace([4].into());
-    assert!(!was_emptied(&cluster, 4, &[ALL]).await, "it was given up");
+    assert!(!was_emptied(&cluster, 4, &[ALL]).await, "it was declared lost");
     assert!(was_emptied(&cluster, 3, &[ALL]).await);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_joins_does_not_look_at_the_backup() {
+async fn a_joining_node_ignores_the_backup() {
     let (folder, _, restoring) = backed_up().await;
     let mut cluster = Cluster::default();
     let founders = ["x:1", "y:1"];
@@ -1019,7 +1019,7 @@ async fn a_restored_cluster_has_the_shards_and_names_of_the_backup_and_members_o
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_load_that_was_interrupted_is_done_again_before_anything_runs() {
+async fn an_interrupted_load_is_repeated_before_any_group_starts() {
     let (_folder, number, restoring) = backed_up().await;
     let mut cluster = Cluster::default();
     cluster.start_failing(5, restoring("x:1", &["x:1"]), Some(2)).await;
@@ -1039,7 +1039,7 @@ async fn a_load_that_was_interrupted_is_done_again_before_anything_runs() {
     let without = opened(config("x:1", &["x:1"])).await;
     assert!(
         matches!(without, Err(DirectoryError::Restore(RestoreError::Interrupted { .. }))),
-        "half of a backup is no cluster: {without:?}"
+        "a partial restore must not start: {without:?}"
     );
     let (_other_folder, _, other) = backed_up().await;
     let another = opened(other("x:1", &["x:1"])).await;
@@ -1054,7 +1054,7 @@ async fn a_load_that_was_interrupted_is_done_again_before_anything_runs() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn founders_with_and_without_a_backup_refuse_each_other() {
+async fn initial_members_with_and_without_a_backup_reject_each_other() {
     let (_folder, _, restoring) = backed_up().await;
     let mut cluster = Cluster::default();
     let founders = ["x:1", "y:1"];
@@ -1067,7 +1067,7 @@ async fn founders_with_and_without_a_backup_refuse_each_other() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_backup_goes_into_no_cluster_that_is_there_and_under_no_other_name() {
+async fn restore_rejects_an_existing_cluster_and_conflicting_settings() {
     let (_folder, _, restoring) = backed_up().await;
     let refused = async |config: Config, founded: bool| {
         let folder = tempfile::tempdir().unwrap();
@@ -1085,7 +1085,7 @@ async fn a_backup_goes_into_no_cluster_that_is_there_and_under_no_other_name() {
     let sound = || restoring("x:1", &["x:1"]);
     let said = refused(sound(), true).await;
     assert!(
-        said.contains("cluster 0000000000000009 already") && said.contains("empty data folder"),
+        said.contains("already belongs to cluster 0000000000000009") && said.contains("empty data directory"),
         "{said}"
     );
     let named = async |founding: FoundingSettings| refused(Config { founding, ..sound() }, false).await;
@@ -1098,7 +1098,7 @@ async fn a_backup_goes_into_no_cluster_that_is_there_and_under_no_other_name() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nobody_is_given_up_who_is_there_and_no_group_goes_on_alone_without_need() {
+async fn recovery_rejects_reachable_members_and_groups_that_have_a_quorum() {
     let cluster = Cluster::founded().await;
     let directory = cluster.nodes[&1].directory.clone();
     let number = directory.cluster();
@@ -1106,14 +1106,14 @@ async fn nobody_is_given_up_who_is_there_and_no_group_goes_on_alone_without_need
         (number + 1, 2, "this node belongs to cluster"),
         (number, 1, "this node is not lost"),
         (number, 9, "there is no node 0000000000000009"),
-        (number, 2, "there is a link to it"),
+        (number, 2, "it is still connected"),
     ] {
         for only_ask in [true, false] {
             let refused = directory.give_up(v1::GiveUpRequest { cluster, nodes: vec![node], only_ask }).await;
             let said = refused.expect_err(why).to_string();
             assert!(said.contains(why), "{said}");
         }
-        assert!(!directory.is_removed(NodeId(node)), "nothing is kept of what was refused");
+        assert!(!directory.is_removed(NodeId(node)), "a rejected request leaves no state");
     }
     for (group, why) in [(GROUP, "a majority of its voters is left"), (99, "no replica of group 99")] {
         let request = v1::GoOnRequest { cluster: number, group };
@@ -1123,7 +1123,7 @@ async fn nobody_is_given_up_who_is_there_and_no_group_goes_on_alone_without_need
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_split_is_carried_out_whenever_all_nodes_stop() {
+async fn a_split_completes_despite_full_cluster_restarts() {
     let mut cluster = Cluster::founded().await;
     let before = cluster.all_agree().await;
     let split = v1::place_question::Kind::Split(v1::SplitShard { shard: 1, at: None });
@@ -1134,7 +1134,7 @@ async fn a_split_is_carried_out_whenever_all_nodes_stop() {
         "{again:?}"
     );
 
-    // Interrupt other steps each time: planned, ready, in the map, parted, with a leader.
+    // Interrupt a different step each time: planned, ready, in the map, parted, with a leader.
     let founders = ["a:1", "b:1", "c:1"];
     for after in [5, 600, 1_500] {
         tokio::time::sleep(Duration::from_millis(after)).await;
@@ -1160,6 +1160,6 @@ async fn a_split_is_carried_out_whenever_all_nodes_stop() {
     for node in cluster.nodes.values() {
         let status = node.groups.get(GroupId(3)).unwrap().status();
         assert_eq!(status.voters, [1, 2, 3].map(NodeId).into());
-        assert!(status.purged_index.is_some(), "it begins behind its founding entry");
+        assert!(status.purged_index.is_some(), "its log starts after the initial entry");
     }
 }

@@ -23,7 +23,7 @@ pub(super) struct PostedKey {
     lifetime_s: Option<u64>,
 }
 
-/// Reason why a posted key is refused.
+/// Reason why a posted key is rejected.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Refusal {
     why: String,
@@ -39,7 +39,7 @@ impl Refusal {
         Refusal { why: format!("{attribute}: {why}"), attribute: Some(attribute.to_owned()) }
     }
 
-    /// Translates a refusal of the keys' group, which calls an identity an alias.
+    /// Translates a rejection by the key group, which calls an identity an alias.
     pub(super) fn by_keeper(why: &str) -> Refusal {
         match why.split_once(": ") {
             Some(("alias", why)) => Refusal::about("identity", why),
@@ -92,7 +92,7 @@ impl PostedKey {
         let attributes = read.map_err(|_| Refusal::of("the body must be a JSON object"))?;
         if attributes.0.keys().any(|name| !ATTRIBUTES.contains(&name.as_str())) {
             let names = ATTRIBUTES.join(", ");
-            return Err(Refusal::of(&format!("there may be {names}, and nothing else")));
+            return Err(Refusal::of(&format!("the body has an unknown attribute; allowed are {names}")));
         }
         let node = attributes.text("node_id")?.and_then(M2mNodeId::parse);
         let node = node.ok_or_else(|| Refusal::about("node_id", "must be 32 hexadecimal digits"))?;
@@ -102,12 +102,12 @@ impl PostedKey {
         let kmr = kmr.ok_or_else(|| Refusal::about("kmr", "must be 64 hexadecimal digits"))?;
         let identity = attributes.text("identity")?;
         if identity.is_some_and(|identity| !(1..=IDENTITY_OCTETS_MAX).contains(&identity.len())) {
-            let why = format!("must have 1 to {IDENTITY_OCTETS_MAX} octets");
+            let why = format!("must be 1 to {IDENTITY_OCTETS_MAX} bytes long");
             return Err(Refusal::about("identity", &why));
         }
         let scl_id = attributes.text("scl_id")?;
         if scl_id.is_some_and(|id| !names_an_scl(id)) {
-            return Err(Refusal::about("scl_id", "must have 1 to 128 octets and no / ? #"));
+            return Err(Refusal::about("scl_id", "must be 1 to 128 bytes long and not contain /, ? or #"));
         }
         let lifetime_s = attributes.number("lifetime_s", LIFETIME_MAX_S)?;
         let identity = identity.map(str::to_owned);

@@ -1,4 +1,4 @@
-//! Every response of the port, received by a client on a socket; the keys' group is a mock.
+//! Every response of the port, received by a client on a socket; the key group is a mock.
 
 #![allow(clippy::unwrap_used)]
 
@@ -12,7 +12,7 @@ use tokio::{
 const NODE: &str = "000102030405060708090a0b0c0d0e0f";
 const IDENTITY: &str = "VGhlIG9wZXJhdG9y@bsf.operator.example.com";
 
-/// Returns prepared answers in turn.
+/// Returns prepared responses in turn.
 #[derive(Default)]
 struct MockKeeper {
     answers: Mutex<Vec<Result<&'static str, RequestError>>>,
@@ -22,7 +22,7 @@ struct MockKeeper {
 impl Keeper for MockKeeper {
     fn import(&self, keys: v1::ImportKeys) -> BoxFuture<'_, Result<v1::ImportedKeys, RequestError>> {
         self.asked.lock().push(keys);
-        let answer = self.answers.lock().pop().expect("nobody should be asked");
+        let answer = self.answers.lock().pop().expect("no import was expected");
         Box::pin(async { answer.map(|why| v1::ImportedKeys { refused: vec![why.to_owned()] }) })
     }
 }
@@ -39,7 +39,7 @@ async fn send(keeper: &Arc<MockKeeper>, request: String) -> String {
     };
     tokio::select! {
         () = serving => unreachable!("nobody stops it"),
-        asked = timeout(Duration::from_secs(20), asking) => asked.expect("no answer"),
+        asked = timeout(Duration::from_secs(20), asking) => asked.expect("no response"),
     }
     answer
 }
@@ -61,7 +61,7 @@ fn sound() -> serde_json::Value {
 }
 
 #[tokio::test]
-async fn a_key_is_taken_with_its_names_and_lifetime() {
+async fn a_key_is_imported_with_its_names_and_lifetime() {
     let keeper = answers([Ok("")]);
     let begun = crate::clock::now().0;
     let (status, answer) = ask(&keeper, "POST /keys", &sound().to_string()).await;
@@ -129,7 +129,7 @@ async fn a_bad_attribute_is_named_and_no_key_is_quoted() {
 }
 
 #[tokio::test]
-async fn what_the_keys_group_says_becomes_a_status() {
+async fn key_group_results_map_to_http_statuses() {
     let refused = [
         ("another key has this index", None),
         ("alias: a belongs to another node", Some("identity")),
@@ -154,7 +154,7 @@ async fn what_the_keys_group_says_becomes_a_status() {
 }
 
 #[tokio::test]
-async fn everything_else_is_refused_before_it_is_read() {
+async fn other_requests_are_rejected_before_the_body_is_parsed() {
     let keeper = answers([]);
     assert_eq!(ask(&keeper, "POST /", "").await.0, 404);
     assert_eq!(ask(&keeper, "GET /keys/1", "").await.0, 404);

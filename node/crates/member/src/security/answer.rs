@@ -1,4 +1,4 @@
-//! Answers to requests of edges about keys.
+//! Handlers for key requests from edges.
 
 use super::{
     Inner, Keys, KeysError,
@@ -20,11 +20,11 @@ use data_encoding::HEXLOWER;
 use std::time::{Duration, Instant};
 use tokio::time::timeout_at;
 
-/// Maximum number of attempts to draw an unused number.
+/// Maximum number of attempts to pick an unused number.
 const DRAWS: usize = 8;
 /// Time after which an unused bootstrapped key is deleted (docs/standard/security.md 3.1; our own limit).
 pub(super) const PENDING_MS: i64 = 24 * 3_600_000;
-/// Longest time that a poll is held.
+/// Maximum duration of a long poll.
 const HOLD_MAX: Duration = Duration::from_secs(60);
 
 impl Keys {
@@ -47,7 +47,7 @@ impl Keys {
         )
     }
 
-    /// Answers a request if this node leads the group.
+    /// Handles a request if this node leads the group.
     ///
     /// # Errors
     /// [`KeysError`].
@@ -111,7 +111,7 @@ impl Inner {
             Some(key) => self.usable(&key)?,
             None => None,
         };
-        // Logging may take a while; the answer is the state at the time of the request.
+        // Logging may take a while; the response reflects the state at the time of the request.
         let identity_text = String::from_utf8_lossy(&identity).into_owned();
         match &resolved {
             Some(found) => self.record_export(found, source).await?,
@@ -119,7 +119,7 @@ impl Inner {
                 if let Some(without) = self.failures.line(clock::now()) {
                     let detail = match without {
                         0 => identity_text,
-                        more => format!("{identity_text} (and {more} more failures without a line)"),
+                        more => format!("{identity_text} (and {more} more failures that were not logged)"),
                     };
                     let what = "resolve".to_owned();
                     let result = "refused".to_owned();
@@ -127,7 +127,7 @@ impl Inner {
                 }
             }
         }
-        // Check again: a deposed leader must not give out a key that was revoked meanwhile.
+        // Check again: a deposed leader must not return a key that was revoked in the meantime.
         self.leading()?;
         Ok(resolved)
     }
@@ -145,8 +145,8 @@ impl Inner {
         Ok(self.audit.record(&event).await?)
     }
 
-    /// Returns the key that a PSK identity refers to. Forms in the order of docs/standard/security.md 4.2: our own, the
-    /// raw octets of the node's id, its digits, an alias.
+    /// Returns the key that a PSK identity refers to. The forms are tried in the order of docs/standard/security.md
+    /// 4.2: our own, the raw bytes of the node id, its hexadecimal digits, an alias.
     fn named(&self, identity: &[u8]) -> Result<Option<KeyRef>, KeysError> {
         let text = std::str::from_utf8(identity).ok();
         if let Some(identity) = text.and_then(PskIdentity::parse) {
@@ -171,7 +171,7 @@ impl Inner {
         let now = clock::now().0;
         let in_use = |record: &v1::KmrRecord| !ledger::has_ended(record, now);
         let newest = self.kmrs(node)?.into_iter().filter(in_use).max_by_key(|record| {
-            // Prefer a key that was used before: an old device does not mean a key that it has never used.
+            // Prefer an active key: a legacy device does not refer to a key that it has never used.
             (record.state() == KmrState::Active, record.index)
         });
         Ok(newest.map(|record| KeyRef::Kmr { node, index: record.index }))
@@ -262,13 +262,13 @@ impl Inner {
         let now = clock::now().0;
         let expires_ms = match expires_ms {
             0 => now.saturating_add(millis(self.config.kmr_lifetime)),
-            named if named <= now => return Err(KeysError::Refused("its lifetime has ended".to_owned())),
+            named if named <= now => return Err(KeysError::Refused("the key has already expired".to_owned())),
             named => named,
         };
         for _ in 0..DRAWS {
             let of_node: v1::NodeRecord = self.find(&storage_keys::node(node))?.unwrap_or_default();
             let next = of_node.last_index.checked_add(1);
-            let new_index = index.or(next).ok_or(KeysError::Refused("no index is left".to_owned()))?;
+            let new_index = index.or(next).ok_or(KeysError::Refused("the node has used up all key indexes".to_owned()))?;
             let name = KeyRef::Kmr { node, index: new_index };
             let record = v1::KmrRecord {
                 node: node.0.to_vec().into(),
@@ -288,7 +288,7 @@ impl Inner {
                     return stored.ok_or(KeysError::Unknown);
                 }
                 keys_outcome::Kind::Kmr(stands) => {
-                    return Err(KeysError::Refused(format!("this key has index {stands}")));
+                    return Err(KeysError::Refused(format!("this key already exists with index {stands}")));
                 }
                 keys_outcome::Kind::Taken(_) if index.is_some() => {
                     return Err(KeysError::Refused("another key has this index".to_owned()));
@@ -296,7 +296,7 @@ impl Inner {
                 _ => {}
             }
         }
-        Err(KeysError::Busy("several keys of this node are made at once"))
+        Err(KeysError::Busy("too many keys are being created concurrently for this node"))
     }
 
     async fn open_connection(&self, question: v1::OpenConnection) -> Result<v1::OpenedConnection, KeysError> {
@@ -324,7 +324,7 @@ impl Inner {
         let wraps = match &by {
             Some(key) => {
                 let resolved = self.usable(key)?;
-                let used = resolved.ok_or(KeysError::Refused("the root key is not in use".to_owned()))?;
+                let used = resolved.ok_or(KeysError::Refused("the root key is unknown or no longer valid".to_owned()))?;
                 secret(&used.secret)?
             }
             None => kmc.clone(),
@@ -362,7 +362,7 @@ impl Inner {
                 _ => return Err(KeysError::Unknown),
             }
         }
-        Err(KeysError::Busy("no number for a connection"))
+        Err(KeysError::Busy("cannot allocate an unused connection number"))
     }
 
     async fn await_closures(
@@ -400,10 +400,10 @@ impl Inner {
 pub(super) struct NewKmr<'a> {
     pub(super) node: M2mNodeId,
     pub(super) key: &'a Secret,
-    /// `None`: the next index.
+    /// Key index; `None` selects the next one.
     pub(super) index: Option<u32>,
     pub(super) state: KmrState,
-    /// 0: the lifetime from the settings.
+    /// Expiry time; 0 selects the lifetime from the settings.
     pub(super) expires_ms: i64,
     pub(super) created_by: String,
     pub(super) bind: Option<v1::BindNode>,
@@ -412,7 +412,7 @@ pub(super) struct NewKmr<'a> {
 pub(super) fn secret(octets: &[u8]) -> Result<Secret, KeysError> {
     let mut secret = Secret::default();
     if octets.len() != KEY_OCTETS {
-        return Err(KeysError::Refused(format!("a key has {KEY_OCTETS} octets")));
+        return Err(KeysError::Refused(format!("a key must be {KEY_OCTETS} bytes long, not {}", octets.len())));
     }
     secret.copy_from_slice(octets);
     Ok(secret)
@@ -420,7 +420,7 @@ pub(super) fn secret(octets: &[u8]) -> Result<Secret, KeysError> {
 
 /// Wraps a key (RFC 3394).
 fn wrapped(kek: &Secret, key: &Secret) -> Result<Vec<u8>, KeysError> {
-    let failed = |_| KeysError::Refused("the key cannot be wrapped".to_owned());
+    let failed = |_| KeysError::Refused("cannot wrap the key".to_owned());
     let kek = AesKek::new(&AES_256, kek.as_ref()).map_err(failed)?;
     let mut output = [0; KEY_OCTETS + 8];
     Ok(kek.wrap(key.as_ref(), &mut output).map_err(failed)?.to_vec())

@@ -1,7 +1,7 @@
-//! The audit log: one JSON object per line, on disk before the recorded operation is answered.
+//! The audit log: one JSON object per line, written to disk before the recorded operation returns.
 //!
-//! The leader of the keys' group writes it, so the complete history is in the files of all nodes together. Waiting
-//! lines are written with one sync. If a line cannot be written, its operation fails.
+//! The key group's leader writes the log, so the complete history is spread over the files of all nodes. Queued lines
+//! are written with one sync. If a line cannot be written, its operation fails.
 
 use crate::clock;
 use banyan_model::Timestamp;
@@ -15,7 +15,7 @@ use std::{
 };
 use tokio::sync::{mpsc, oneshot};
 
-/// Maximum number of waiting lines.
+/// Maximum number of queued lines.
 const WAITING_MAX: usize = 4_096;
 /// Maximum number of lines in one write.
 const TOGETHER_MAX: usize = 256;
@@ -47,7 +47,7 @@ struct Line<'a> {
 
 /// The log could not be written.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("the audit log cannot be written: {0}")]
+#[error("cannot write the audit log: {0}")]
 pub(super) struct AuditError(String);
 
 /// Writes events; cheap to clone.
@@ -73,20 +73,20 @@ impl Audit {
     /// Records an event; returns once it is on disk.
     ///
     /// # Errors
-    /// [`AuditError`]: the recorded operation must not be carried out.
+    /// [`AuditError`]: the recorded operation must not be executed.
     pub(super) async fn record(&self, event: &Event) -> Result<(), AuditError> {
         let at = clock::now().to_string();
         let mut line =
             serde_json::to_string(&Line { at, event }).map_err(|error| AuditError(error.to_string()))?;
         line.push('\n');
         let (reply, outcome) = oneshot::channel();
-        let full = |_| AuditError("too many events wait".to_owned());
+        let full = |_| AuditError("too many events are queued".to_owned());
         self.lines.try_send(PendingLine { line, reply }).map_err(full)?;
-        outcome.await.unwrap_or_else(|_| Err(AuditError("its writer has ended".to_owned())))
+        outcome.await.unwrap_or_else(|_| Err(AuditError("the writer thread has exited".to_owned())))
     }
 }
 
-/// Limits the number of lines that strangers can cause: above a rate, failures are only counted.
+/// Rate limiter for the lines that unauthenticated clients can cause: above the limit, failures are only counted.
 #[derive(Default)]
 pub(super) struct Failures(Mutex<(i64, u64, u64)>);
 
@@ -119,11 +119,11 @@ fn write(path: &Path, mut waiting: mpsc::Receiver<PendingLine>) {
         let text: String = together.iter().map(|one| one.line.as_str()).collect();
         let outcome = append(&mut file, path, text.as_bytes()).map_err(|error| AuditError(error.to_string()));
         if let Err(error) = &outcome {
-            tracing::error!(file = %path.display(), %error, "audit log cannot be written");
+            tracing::error!(file = %path.display(), %error, "cannot write the audit log");
             file = None;
         }
         for one in together.drain(..) {
-            // The caller may have given up.
+            // The caller may have been canceled.
             let _ = one.reply.send(outcome.clone());
         }
     }
@@ -148,7 +148,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn an_event_is_one_line_whatever_is_in_it() {
+    async fn an_event_is_one_line_regardless_of_its_content() {
         let folder = tempfile::tempdir().expect("writable");
         let file = folder.path().join("audit.jsonl");
         let audit = Audit::open(&file).expect("starts");
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn failures_beyond_a_number_are_only_counted() {
+    fn failures_beyond_the_rate_limit_are_only_counted() {
         let failures = Failures::default();
         let now = Timestamp(5_000);
         let lines = (0..FAILURES_MAX + 7).filter_map(|_| failures.line(now)).count() as u64;
@@ -179,12 +179,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_cannot_be_written_fails_and_later_works_again() {
+    async fn a_failed_write_is_an_error_and_the_log_recovers() {
         let folder = tempfile::tempdir().expect("writable");
         let file = folder.path().join("missing/audit.jsonl");
         let audit = Audit::open(&file).expect("starts");
         assert!(audit.record(&Event::default()).await.is_err());
         std::fs::create_dir(folder.path().join("missing")).expect("writable");
-        audit.record(&Event::default()).await.expect("the folder is there now");
+        audit.record(&Event::default()).await.expect("the directory exists now");
     }
 }

@@ -1,19 +1,19 @@
-//! Numbered closures of keys, nodes and tokens, for edges that wait for them.
+//! Numbered revocations of keys, nodes and tokens, for edges that poll for them.
 
 use banyan_proto::v1;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use tokio::sync::watch;
 
-/// Number of closures in memory; an edge that asks for older ones has to check all its sessions.
+/// Number of revocations kept in memory; an edge that requests older ones has to check all its sessions.
 const REMEMBERED: usize = 4_096;
-/// Maximum number of closures in one answer.
+/// Maximum number of revocations in one response.
 const ANSWERED_MAX: usize = 1_024;
 
-/// Number of the newest closure while there is none; 0 is reserved for an edge's first request.
+/// Number of the newest revocation while there is none; 0 is reserved for an edge's first request.
 pub(super) const NONE_YET: u64 = 1;
 
-/// The newest closures.
+/// The most recent revocations.
 pub(super) struct ClosureHistory {
     recent: Mutex<RecentClosures>,
     newest: watch::Sender<u64>,
@@ -21,7 +21,7 @@ pub(super) struct ClosureHistory {
 
 #[derive(Default)]
 struct RecentClosures {
-    /// Number of the oldest closure in memory.
+    /// Number of the oldest revocation in memory.
     first: u64,
     closed: VecDeque<v1::Closed>,
 }
@@ -33,13 +33,13 @@ impl Default for ClosureHistory {
 }
 
 impl ClosureHistory {
-    /// Adds closures, of which the first has this number.
+    /// Appends revocations, numbered from `first`.
     pub(super) fn add(&self, first: u64, closed: Vec<v1::Closed>) {
         let newest = first + closed.len() as u64 - 1;
         {
             let mut recent = self.recent.lock();
             if recent.first + recent.closed.len() as u64 != first {
-                // Nothing is in memory yet, or a snapshot has skipped some closures.
+                // Nothing is in memory yet, or a snapshot has skipped some revocations.
                 *recent = RecentClosures { first, closed: VecDeque::new() };
             }
             recent.closed.extend(closed);
@@ -51,18 +51,18 @@ impl ClosureHistory {
         self.newest.send_replace(newest);
     }
 
-    /// Forgets everything, because a snapshot has replaced the state.
+    /// Clears the history, because a snapshot has replaced the state.
     pub(super) fn forget(&self) {
         *self.recent.lock() = RecentClosures::default();
     }
 
-    /// Returns the number of the newest closure, and its changes.
+    /// Returns a channel with the number of the newest revocation.
     pub(super) fn newest(&self) -> watch::Receiver<u64> {
         self.newest.subscribe()
     }
 
-    /// Returns the closures since `after`; `None` if there are none. `count`: number of the newest closure in the
-    /// state.
+    /// Returns the revocations since `after`, or `None` if there are none. `count` is the number of the newest
+    /// revocation in the state.
     pub(super) fn after(&self, after: u64, count: u64) -> Option<v1::Closures> {
         if after == 0 {
             // An edge's first request: it has no sessions yet.
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn each_closure_is_told_once_to_who_asks_on() {
+    fn a_polling_edge_receives_each_revocation_once() {
         let ring = ClosureHistory::default();
         assert_eq!(ring.after(0, 1).map(|found| found.number), Some(1));
         assert_eq!(ring.after(1, 1), None);
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_remembered_is_everything() {
+    fn a_gap_in_the_history_makes_the_edge_check_everything() {
         let ring = ClosureHistory::default();
         ring.add(10, vec![closed(1)]);
         assert!(ring.after(5, 10).expect("newer").everything, "6 to 9 are not known");

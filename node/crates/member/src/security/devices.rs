@@ -1,7 +1,7 @@
 //! Accounts of managed devices: password rotation and removal (decisions 55 and 86).
 //!
-//! Both are composed of the commands that every release applies. A new password is a further root key, and its first use revokes
-//! the earlier ones. A removed device is a barred node that owns the device's sclId, with or without keys.
+//! Both are composed of commands that every release can apply. A new password is an additional root key, and its first
+//! use revokes the earlier ones. A removed device is a barred node that owns the device's sclId, with or without keys.
 
 use super::{
     Inner, KeysError,
@@ -38,7 +38,7 @@ impl Inner {
                 keys.push(key);
             }
         }
-        // A deposed leader must not give out a key that was revoked meanwhile.
+        // A deposed leader must not return a key that was revoked in the meantime.
         self.leading()?;
         keys.push(newest);
         Ok(v1::DeviceKeys { keys })
@@ -49,7 +49,7 @@ impl Inner {
         let key = convert::key_ref(confirm.key)?;
         let KeyRef::Kmr { node, index } = key else { return Ok(()) };
         if self.usable(&key)?.is_none() {
-            return Err(KeysError::Refused("the root key is not in use".to_owned()));
+            return Err(KeysError::Refused("the root key is unknown or no longer valid".to_owned()));
         }
         let active = self.active_keys(node)?;
         if !active.iter().any(|record| record.index == index && record.created_by == DEVICE_ADD) {
@@ -83,11 +83,11 @@ impl Inner {
         };
         let key = secret(&kmr)?;
         let mut previous = self.active_keys(node)?;
-        // A repeated request finds its own key.
+        // A retried request finds its own key.
         let own_fingerprint = fingerprint(&*self.data_key()?, &key);
         previous.retain(|record| record.fingerprint != own_fingerprint);
         let (superseded, valid) = previous.split_at(previous.len() - accepted(&previous).len());
-        // These go first, because the number of keys of a node is limited.
+        // Revoke superseded keys first, because the number of keys per node is limited.
         for record in superseded {
             self.revoke_key(node, record.index, &source).await?;
         }
@@ -130,8 +130,8 @@ impl Inner {
         self.revoke_tokens_of(&entity, &source).await
     }
 
-    /// Adds the [`device_node`] of each closed node that has another id. An edge that accepted a device by a credential from its
-    /// settings knows only that id.
+    /// Adds the [`device_node`] of each revoked node that has a different id. An edge that authenticated a device with
+    /// a credential from its settings knows only that id.
     pub(super) fn with_device_closures(&self, mut closures: v1::Closures) -> Result<v1::Closures, KeysError> {
         let mut devices = Vec::new();
         for closed in closures.closed.iter().filter(|closed| closed.key.is_none() && closed.token.is_empty())

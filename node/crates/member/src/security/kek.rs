@@ -13,7 +13,7 @@ use std::{
 };
 use zeroize::Zeroizing;
 
-/// A key of 32 octets, wiped on drop.
+/// A 32-byte key, wiped on drop.
 pub(super) type Secret = Zeroizing<[u8; 32]>;
 
 /// Wraps and unwraps the data key.
@@ -43,7 +43,7 @@ pub struct FileKeys {
 #[derive(Debug, thiserror::Error)]
 pub enum KekError {
     /// The file could not be read.
-    #[error("{} cannot be read", file.display())]
+    #[error("cannot read {}", file.display())]
     Read {
         /// The file.
         file: PathBuf,
@@ -52,7 +52,7 @@ pub enum KekError {
         source: io::Error,
     },
     /// The file has no valid key.
-    #[error("{} must hold 32 octets in hexadecimal digits or Base64", file.display())]
+    #[error("{} must contain a 32-byte key in hexadecimal or Base64", file.display())]
     Form {
         /// The file.
         file: PathBuf,
@@ -80,7 +80,7 @@ fn named(key: Secret) -> (Vec<u8>, Secret) {
     (digest(&SHA256, key.as_ref()).as_ref()[..8].to_vec(), key)
 }
 
-/// Reads a secret of 32 octets, as hexadecimal digits or Base64.
+/// Reads a 32-byte secret, encoded as hexadecimal digits or Base64.
 ///
 /// # Errors
 /// [`KekError`].
@@ -114,7 +114,7 @@ impl KeyEncryption for FileKeys {
     fn unwrap(&self, id: &[u8], wrapped: &[u8]) -> Result<Secret, String> {
         let entry = self.keys.iter().find(|(known, _)| known == id);
         let (id, key) =
-            entry.ok_or("it is wrapped with a key-encryption key that this node does not have")?;
+            entry.ok_or("it was wrapped with a key-encryption key that this node does not have")?;
         seal::open(key, id, wrapped).map_err(|error| error.to_string())
     }
 }
@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_is_read_in_either_form_and_wraps_only_under_its_name() {
+    fn a_key_is_read_in_either_encoding_and_unwraps_only_with_the_matching_id() {
         let folder = tempfile::tempdir().expect("writable");
         let file = |name: &str, text: &str| {
             let file = folder.path().join(name);

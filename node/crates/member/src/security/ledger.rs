@@ -1,8 +1,9 @@
-//! Rules for the records of keys: how each command changes them. Pure functions with the same result on every replica.
+//! Rules for key records: how each command changes them. These are pure functions with the same result on every
+//! replica.
 //!
 //! Invariants: an sclId belongs to one node; a revoked, retired or expired key never becomes active again, and only its
-//! name remains; a connection ends with its root key or at its own expiry, whichever comes first; the records of a node
-//! and the number of tokens are limited; a repeated command changes nothing and has the same outcome.
+//! name remains; a connection closes with its root key or at its own expiry, whichever comes first; the records per
+//! node and the number of tokens are limited; a repeated command changes nothing and has the same outcome.
 
 use super::storage_keys;
 use banyan_model::security::{IDENTITY_OCTETS_MAX, KeyRef, M2mNodeId};
@@ -13,13 +14,13 @@ use banyan_proto::{
 use bytes::Bytes;
 use prost::Message;
 
-/// Maximum number of root keys of one node, including ended ones.
+/// Maximum number of root keys per node, including those that are no longer valid.
 const KMRS_MAX: usize = 8;
-/// Maximum number of service connections of one node; a further one ends the oldest.
+/// Maximum number of service connections per node; a new one closes the oldest.
 const CONNECTIONS_MAX: usize = 16;
-/// Maximum number of aliases of one node; a further one replaces the oldest.
+/// Maximum number of aliases per node; a new one replaces the oldest.
 const ALIASES_MAX: usize = 8;
-/// Maximum length of an sclId in octets.
+/// Maximum length of an sclId in bytes.
 const SCL_ID_OCTETS_MAX: usize = 128;
 /// Maximum number of records that one sweep removes.
 pub(super) const SWEEP_MAX: usize = 256;
@@ -45,7 +46,7 @@ pub(super) trait Records {
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Outcome {
     pub(super) said: v1::KeysOutcome,
-    /// The resulting closures, in order.
+    /// The resulting revocations, in order.
     pub(super) closed: Vec<v1::Closed>,
 }
 
@@ -145,7 +146,7 @@ impl<R: Records> Ledger<'_, R> {
         };
         let aliases = bind.map_or(&[][..], |bind| &bind.alias);
         if !names_an_scl(&scl) {
-            return Ok(Err(format!("scl_id: must have 1 to {SCL_ID_OCTETS_MAX} octets and no / ? #")));
+            return Ok(Err(format!("scl_id: must be 1 to {SCL_ID_OCTETS_MAX} bytes long and not contain /, ? or #")));
         }
         if M2mNodeId::parse(&scl).is_some_and(|other| other != node) {
             return Ok(Err(format!("scl_id: {scl} is the id of another node")));
@@ -158,14 +159,14 @@ impl<R: Records> Ledger<'_, R> {
         }
         for alias in aliases {
             if alias.is_empty() || alias.len() > IDENTITY_OCTETS_MAX {
-                return Ok(Err(format!("alias: must have 1 to {IDENTITY_OCTETS_MAX} octets")));
+                return Ok(Err(format!("alias: must be 1 to {IDENTITY_OCTETS_MAX} bytes long")));
             }
             if !owner(&storage_keys::alias(alias.as_bytes()), self.records)? {
                 return Ok(Err(format!("alias: {alias} belongs to another node")));
             }
         }
         if aliases.len() > ALIASES_MAX {
-            return Ok(Err(format!("alias: a node has at most {ALIASES_MAX}")));
+            return Ok(Err(format!("alias: a node can have at most {ALIASES_MAX} aliases")));
         }
         // A repeated alias becomes the newest again.
         let mut all = record.alias.clone();
@@ -176,7 +177,7 @@ impl<R: Records> Ledger<'_, R> {
         }
         if !record.scl_id.is_empty() && record.scl_id != scl {
             self.records.delete(storage_keys::scl(&record.scl_id));
-            // Sessions use the name with which they were made.
+            // Existing sessions still use the old name.
             self.close_node(node);
         }
         let owner = Bytes::copy_from_slice(&node.0);
@@ -201,7 +202,7 @@ impl<R: Records> Ledger<'_, R> {
                 stored_record.node == record.node && !has_ended(stored_record, self.now)
             };
             let Some(stored_record) = stored_record.filter(is_same) else {
-                return Ok(refused("another key record has this key"));
+                return Ok(refused("this key already belongs to another key record"));
             };
             return Ok(match add.bind {
                 Some(bind) => match self.bind(&bind)? {
@@ -216,7 +217,7 @@ impl<R: Records> Ledger<'_, R> {
             return Ok(Said::Taken(true));
         }
         if !self.room(node)? {
-            return Ok(refused(format!("the node has {KMRS_MAX} root keys in use")));
+            return Ok(refused(format!("the node already has the maximum of {KMRS_MAX} active root keys: revoke one")));
         }
         of_node = match self.named(node, of_node, add.bind.as_ref())? {
             Ok(named) => named,
@@ -241,8 +242,8 @@ impl<R: Records> Ledger<'_, R> {
         self.records.delete(key);
     }
 
-    /// Returns true if there is space for another root key; removes an ended one if necessary, or one that waits for
-    /// its first use.
+    /// Returns true if there is capacity for another root key. If necessary, evicts a key that is no longer valid, or
+    /// else one that has never been used.
     fn room(&mut self, node: M2mNodeId) -> Result<bool, ConversionError> {
         let keys = self.records.keys(storage_keys::kmrs(node), KMRS_MAX + 1)?;
         if keys.len() < KMRS_MAX {
@@ -269,14 +270,14 @@ impl<R: Records> Ledger<'_, R> {
         let node = node_id(&record.node)?;
         let of_node: v1::NodeRecord = find(self.records, &storage_keys::node(node))?.unwrap_or_default();
         if of_node.barred || of_node.scl_id.is_empty() {
-            return Ok(refused("the node is not known, or its keys were revoked"));
+            return Ok(refused("the node is unknown, or its keys were revoked"));
         }
         if let Some(key) = self.records.get(&storage_keys::fingerprint(&record.fingerprint))? {
             return Ok(match find::<_, v1::ConnectionRecord>(self.records, &key)? {
                 Some(known) if known.node == record.node && known.expires_ms > self.now => {
                     Said::Connection(known)
                 }
-                _ => refused("another record has this key"),
+                _ => refused("this key already belongs to another record"),
             });
         }
         if self.records.get(&storage_keys::connection(record.connection))?.is_some() {
@@ -285,7 +286,7 @@ impl<R: Records> Ledger<'_, R> {
         if let Some(index) = record.kmr_index {
             let kmr: Option<v1::KmrRecord> = find(self.records, &storage_keys::kmr(node, index))?;
             let Some(kmr) = kmr.filter(|kmr| !has_ended(kmr, self.now)) else {
-                return Ok(refused("the root key is not in use"));
+                return Ok(refused("the root key is unknown or no longer valid"));
             };
             record.expires_ms = record.expires_ms.min(kmr.expires_ms);
             if kmr.state() == KmrState::Pending {
@@ -328,7 +329,7 @@ impl<R: Records> Ledger<'_, R> {
     fn revoke(&mut self, revoke: &v1::Revoke) -> Result<Said, ConversionError> {
         let node = node_id(&revoke.node)?;
         let Some(mut of_node) = find::<_, v1::NodeRecord>(self.records, &storage_keys::node(node))? else {
-            return Ok(refused("the node is not known"));
+            return Ok(refused("the node is unknown"));
         };
         let mut revoked = 0;
         for key in self.records.keys(storage_keys::kmrs(node), KMRS_MAX + 1)? {
@@ -390,7 +391,7 @@ impl<R: Records> Ledger<'_, R> {
         Ok(Said::Done(swept))
     }
 
-    /// Closes everything that depends on a root key that has ended.
+    /// Closes everything that depends on a root key that is no longer valid.
     fn close_kmr(&mut self, node: M2mNodeId, index: u32) -> Result<(), ConversionError> {
         self.closed.push(v1::Closed {
             node: node.0.to_vec().into(),
@@ -437,7 +438,7 @@ fn dies(record: &v1::KmrRecord) -> i64 {
     }
 }
 
-/// Returns true if a root key may not be used (any more).
+/// Returns true if a root key is revoked, retired or expired.
 pub(super) fn has_ended(record: &v1::KmrRecord, now: i64) -> bool {
     !matches!(record.state(), KmrState::Pending | KmrState::Active) || dies(record) <= now
 }

@@ -1,4 +1,4 @@
-//! Requests of operators: import, list, rotate and revoke keys.
+//! Operator requests: import, list, rotate and revoke keys.
 
 use super::{
     Inner, KeysError,
@@ -16,21 +16,21 @@ use banyan_proto::{
 
 /// Maximum number of keys in one import.
 const IMPORT_MAX: usize = 1_000;
-/// Maximum number of nodes in one answer.
+/// Maximum number of nodes in one response.
 const LIST_MAX: u32 = 1_000;
 
 impl Inner {
     pub(super) async fn import(&self, import: v1::ImportKeys) -> Result<v1::ImportedKeys, KeysError> {
         let v1::ImportKeys { keys, source } = import;
         if keys.len() > IMPORT_MAX {
-            return Err(KeysError::Refused(format!("more than {IMPORT_MAX} keys at once")));
+            return Err(KeysError::Refused(format!("an import can contain at most {IMPORT_MAX} keys, not {}", keys.len())));
         }
         let mut refused = Vec::with_capacity(keys.len());
         for key in keys {
             refused.push(match self.import_one(key, &source).await {
                 Ok(()) => String::new(),
                 Err(KeysError::Refused(why)) => why,
-                // The operator repeats the whole import; keys that were imported already have no further effect.
+                // The operator retries the whole import, which is idempotent for keys that were already imported.
                 Err(error) => return Err(error),
             });
         }
@@ -117,7 +117,7 @@ impl Inner {
     pub(super) async fn rotate(&self, rotate: v1::RotateKey) -> Result<v1::RotatedKey, KeysError> {
         let node = node_id(&rotate.node)?;
         let of_node: Option<v1::NodeRecord> = self.find(&storage_keys::node(node))?;
-        let of_node = of_node.ok_or(KeysError::Refused("the node is not known".to_owned()))?;
+        let of_node = of_node.ok_or(KeysError::Refused("the node is unknown".to_owned()))?;
         let key = Secret::new(rand::random());
         let event = Event {
             what: "rotate".to_owned(),

@@ -1,5 +1,5 @@
-//! Background work of the leader: creates the data key, wraps it again with a newer key-encryption key, and removes
-//! expired records.
+//! Background work of the key group's leader: creates the data key, rewraps it with a newer key-encryption key, and
+//! removes expired records.
 
 use super::{Inner, KeysError, audit::Event, ledger::SWEEP_MAX, storage_keys};
 use crate::clock;
@@ -8,9 +8,9 @@ use banyan_raft::Leadership;
 use std::{sync::Weak, time::Duration};
 use tokio::{sync::watch, time::sleep};
 
-/// Interval of sweeps for expired records.
+/// Interval between sweeps for expired records.
 const SWEEP_EVERY: Duration = Duration::from_secs(30);
-/// Pause before a failed step is repeated.
+/// Delay before a failed step is retried.
 const AGAIN: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(keys: Weak<Inner>, mut leadership: watch::Receiver<Leadership>) {
@@ -22,13 +22,13 @@ pub(super) async fn run(keys: Weak<Inner>, mut leadership: watch::Receiver<Leade
         let pause = {
             let Some(inner) = keys.upgrade() else { return };
             if inner.config.kek.is_none() && !std::mem::replace(&mut is_told, true) {
-                tracing::info!("keys.kek is not set: this cluster keeps no keys of M2M nodes");
+                tracing::info!("keys.kek is not set: this cluster cannot store keys of M2M nodes");
             }
             match inner.tend().await {
                 Ok(()) => SWEEP_EVERY,
                 Err(KeysError::NotLeader { .. }) => AGAIN,
                 Err(error) => {
-                    tracing::warn!(error = &error as &dyn std::error::Error, "keys are not tended");
+                    tracing::warn!(error = &error as &dyn std::error::Error, "key maintenance failed");
                     AGAIN
                 }
             }
@@ -70,7 +70,7 @@ impl Inner {
                     let rewrap = v1::RewrapDataKey { from_kek: stored.kek, to };
                     let put = async { self.propose(Kind::RewrapDataKey(rewrap)).await.map(drop) };
                     self.audited(event, put).await?;
-                    tracing::info!("the data key is wrapped with the newest key-encryption key");
+                    tracing::info!("rewrapped the data key with the newest key-encryption key");
                 }
                 Some(_) => {}
             }

@@ -1,4 +1,4 @@
-//! The replica of the keys' group: applies commands record by record and keeps the newest closures in memory.
+//! The replica of the key group: applies commands record by record and keeps the newest revocations in memory.
 
 use super::{
     closures::{ClosureHistory, NONE_YET},
@@ -16,7 +16,7 @@ use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
 pub(super) struct KeysReplica {
     state: GroupState,
     ring: Arc<ClosureHistory>,
-    /// Closures of the last batch until it is visible, with the number of the first.
+    /// Revocations of the last batch, held until the batch is visible, with the number of the first.
     closed: Mutex<Option<(u64, Vec<v1::Closed>)>>,
 }
 

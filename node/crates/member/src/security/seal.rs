@@ -1,4 +1,4 @@
-//! Sealing with AES-256-GCM; the random nonce precedes the text. The owner of a secret is authenticated with it, so
+//! Sealing with AES-256-GCM; the random nonce precedes the ciphertext. The secret's owner is the associated data, so
 //! that a record cannot be moved to another owner.
 
 use super::kek::Secret;
@@ -11,14 +11,14 @@ use zeroize::Zeroizing;
 
 /// A record could not be opened: it was changed, or sealed with another key or for another owner.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error("what is sealed cannot be opened with this key here")]
+#[error("decryption failed: the record was modified, or was encrypted with another key or for another owner")]
 pub(super) struct SealError;
 
 fn cipher(key: &[u8; 32]) -> Result<LessSafeKey, SealError> {
     Ok(LessSafeKey::new(UnboundKey::new(&AES_256_GCM, key).map_err(|_| SealError)?))
 }
 
-/// Seals 32 octets for `owner`.
+/// Seals 32 bytes for `owner`.
 pub(super) fn seal(key: &[u8; 32], owner: &[u8], secret: &[u8; 32]) -> Result<Vec<u8>, SealError> {
     let nonce: [u8; NONCE_LEN] = rand::random();
     let mut text = Zeroizing::new(secret.to_vec());
@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_same_key_for_the_same_owner_opens() {
+    fn a_secret_opens_only_with_the_same_key_and_owner() {
         let key = [1; 32];
         let secret = [2; 32];
         let sealed = seal(&key, b"kmr/a/1", &secret).expect("seals");
@@ -67,12 +67,12 @@ mod tests {
         assert_ne!(sealed, seal(&key, b"kmr/a/1", &secret).expect("seals"), "another nonce");
         assert!(!sealed.windows(4).any(|four| four == [2; 4]));
 
-        assert_eq!(open(&key, b"kmr/a/2", &sealed).err(), Some(SealError), "put in another's place");
+        assert_eq!(open(&key, b"kmr/a/2", &sealed).err(), Some(SealError), "moved to another owner");
         assert_eq!(open(&[3; 32], b"kmr/a/1", &sealed).err(), Some(SealError));
         for at in 0..sealed.len() {
             let mut changed = sealed.clone();
             changed[at] ^= 1;
-            assert_eq!(open(&key, b"kmr/a/1", &changed).err(), Some(SealError), "octet {at}");
+            assert_eq!(open(&key, b"kmr/a/1", &changed).err(), Some(SealError), "byte {at}");
         }
         for end in 0..sealed.len() {
             assert_eq!(open(&key, b"kmr/a/1", &sealed[..end]).err(), Some(SealError));

@@ -1,13 +1,13 @@
-//! Storage keys of the records of the keys' group.
+//! Storage keys of the key group's records.
 //!
-//! Every storage key begins with the group's prefix and one letter. Nodes and numbers are big endian, so that related
+//! Every storage key starts with the group's prefix and one letter. Nodes and numbers are big endian, so that related
 //! records are adjacent and the first to expire comes first.
 
 use crate::directory::KEYS_GROUP;
 use banyan_model::security::M2mNodeId;
 use banyan_storage::KeyRange;
 
-/// First octet of the keys of a group's own state; the group follows.
+/// First byte of the keys of a group's own state; the group number follows.
 const SPACE: u8 = 0;
 
 fn key(letter: u8, parts: &[&[u8]]) -> Vec<u8> {
@@ -115,7 +115,7 @@ pub(super) fn token_of(entity: &str, digest: &[u8]) -> Vec<u8> {
     key(b'e', &[entity.as_bytes(), &[0], digest])
 }
 
-/// Returns the range of all tokens of an entity, whose name contains no zero octet.
+/// Returns the range of all tokens of an entity, whose name contains no zero byte.
 pub(super) fn tokens_of(entity: &str) -> KeyRange {
     (key(b'e', &[entity.as_bytes(), &[0]]), key(b'e', &[entity.as_bytes(), &[1]]))
 }

@@ -1,4 +1,4 @@
-//! The keys' group of one node over a real store.
+//! The key group of one node, on a real store.
 
 #![allow(clippy::unwrap_used)]
 
@@ -116,7 +116,7 @@ impl Bench {
     }
 }
 
-/// Returns true if an octet string occurs in any file below a folder.
+/// Returns true if a byte string occurs in any file below a directory.
 fn stands_in(folder: &Path, octets: &[u8]) -> bool {
     fs::read_dir(folder).unwrap().any(|entry| {
         let path = entry.unwrap().path();
@@ -136,7 +136,7 @@ async fn a_key_lives_from_its_bootstrap_to_its_revocation() {
 
     let made = bench.bootstrap().await.unwrap();
     assert_eq!((made.index, made.scl_id.clone()), (1, Some(NODE.to_string())));
-    assert_eq!(bench.bootstrap().await.unwrap(), made, "a repetition makes nothing new");
+    assert_eq!(bench.bootstrap().await.unwrap(), made, "a retry creates nothing new");
     let kmr = KeyRef::Kmr { node: NODE, index: 1 };
     let identity = format!("kmr/{NODE}/1@mas.example.com");
     for shown in [identity.as_bytes(), &NODE.0, NODE.to_string().as_bytes()] {
@@ -195,9 +195,9 @@ async fn keys_survive_a_restart_and_another_key_encryption_key() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_cannot_be_audited_is_not_done() {
+async fn an_operation_that_cannot_be_audited_is_not_executed() {
     let bench = Bench::start(tempfile::tempdir().unwrap(), 1, &[]).await;
-    // Put a folder in its place, so that it cannot be written.
+    // Replace the file with a directory, so that it cannot be written.
     let file = bench.folder.path().join("audit.jsonl");
     fs::rename(&file, bench.folder.path().join("audit.old")).unwrap();
     fs::create_dir(&file).unwrap();
@@ -209,7 +209,7 @@ async fn what_cannot_be_audited_is_not_done() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn imported_keys_stand_each_for_itself() {
+async fn each_imported_key_is_accepted_or_rejected_individually() {
     let bench = Bench::start(tempfile::tempdir().unwrap(), 1, &[]).await;
     let key = |node: u8, octet: u8, scl: &str| v1::ProvisionedKey {
         node: vec![node; 16].into(),
@@ -273,7 +273,7 @@ impl Bench {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_token_speaks_for_its_entity_until_it_is_revoked_or_expires() {
+async fn a_token_authenticates_its_entity_until_it_is_revoked_or_expires() {
     let bench = Bench::start(tempfile::tempdir().unwrap(), 1, &[]).await;
     let begin = bench.closures(0).await.number;
     assert_eq!(bench.resolve_token(1).await, None);
@@ -318,7 +318,7 @@ async fn a_token_speaks_for_its_entity_until_it_is_revoked_or_expires() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_token_that_cannot_be_audited_is_not_made() {
+async fn a_token_that_cannot_be_audited_is_not_created() {
     let bench = Bench::start(tempfile::tempdir().unwrap(), 1, &[]).await;
     let file = bench.folder.path().join("audit.jsonl");
     fs::rename(&file, bench.folder.path().join("audit.old")).unwrap();

@@ -1,4 +1,4 @@
-//! Bearer tokens of applications: requests of edges and operators.
+//! Bearer tokens of applications: requests from edges and operators.
 //!
 //! The cluster receives only digests. The creator of a token generates and keeps it; the cluster cannot show it again.
 
@@ -11,14 +11,14 @@ use data_encoding::HEXLOWER;
 use prost::Message;
 use std::ops::ControlFlow;
 
-/// Maximum number of tokens in one answer.
+/// Maximum number of tokens in one response.
 const LIST_MAX: u32 = 1_000;
 /// Digits of a digest that identify a token in the audit log, and the minimum for a revocation.
 const SHOWN_DIGITS: usize = 16;
 const DIGITS_MIN: usize = 8;
 
 impl Inner {
-    /// Returns the entity that a token speaks for; `None` if the token is invalid.
+    /// Returns the entity that a token authenticates, or `None` if the token is invalid.
     pub(super) fn resolve_token(&self, question: &v1::ResolveToken) -> Result<Option<v1::Token>, KeysError> {
         let record: Option<v1::TokenRecord> = self.find(&storage_keys::token(&question.digest))?;
         let now = clock::now().0;
@@ -92,13 +92,13 @@ impl Inner {
         self.audited(event, revoked).await
     }
 
-    /// Returns the only token with this label, or whose digest begins with these digits.
+    /// Returns the only token that has this label, or whose digest starts with these digits.
     fn token_named(&self, name: &str) -> Result<v1::ListedToken, KeysError> {
         let refused = |why: &str| Err(KeysError::Refused(format!("{name:?} {why}")));
         let digits = name.to_ascii_lowercase();
         let is_digits = digits.len() >= DIGITS_MIN && digits.bytes().all(|octet| octet.is_ascii_hexdigit());
         if name.is_empty() {
-            return refused("names no token");
+            return refused("is empty: specify a token's label or the start of its digest");
         }
         let mut tokens = Vec::new();
         self.each_token(&[], |token| {
@@ -106,13 +106,13 @@ impl Inner {
             if is_label || is_digits && HEXLOWER.encode(&token.digest).starts_with(&digits) {
                 tokens.push(token);
             }
-            // A second match is enough to refuse.
+            // A second match makes the name ambiguous.
             if tokens.len() > 1 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })?;
         match (tokens.pop(), tokens.is_empty()) {
             (Some(token), true) => Ok(token),
-            (Some(_), false) => refused("names several tokens: give more digits"),
-            (None, _) => refused(&format!("is no label and no {DIGITS_MIN} digits of a token")),
+            (Some(_), false) => refused("matches several tokens: specify more digits of the digest"),
+            (None, _) => refused(&format!("matches no token: specify a label or at least the first {DIGITS_MIN} digits of a digest")),
         }
     }
 

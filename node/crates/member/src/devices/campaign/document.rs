@@ -5,16 +5,16 @@ use banyan_model::{Body, Representation, ResourceType, Timestamp, Value, command
 
 /// Namespace of the elements.
 const NAMESPACE: &str = "urn:banyan:campaign";
-/// Attribute of a management object that has them.
+/// Attribute of a management object that contains the elements.
 const ELEMENTS: &str = "##other";
-/// Failures that the progress tells; the newest count.
+/// Maximum number of failures listed in the progress; the newest are kept.
 const FAILURES_MAX: usize = 20;
-/// Most devices that one campaign keeps busy at once.
+/// Upper limit for `atOnce`, the number of devices that execute the command concurrently.
 const AT_ONCE_MAX: usize = 1_000;
-/// Most minutes that a device has for the command: a week.
+/// Upper limit for `minutes`, the command timeout: one week.
 const MINUTES_MAX: usize = 7 * 24 * 60;
 
-/// The wishes of an operator.
+/// A campaign as specified by the operator.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Campaign {
     /// Address of the group.
@@ -29,19 +29,19 @@ pub(super) struct Campaign {
     pub(super) state: State,
 }
 
-/// The operator's switch.
+/// The state that the operator requests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum State {
     Running,
-    /// No further device gets the command.
+    /// No more devices receive the command.
     Paused,
 }
 
-/// The progress of a campaign, with what an operator wants to know of it.
+/// The progress of a campaign, with diagnostics for the operator.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Progress {
     pub(super) plan: plan::Progress,
-    /// Why it does not go on; empty if it does.
+    /// Reason why the campaign is blocked; otherwise the result of `remark`.
     pub(super) why: String,
     /// True once the members of the group are stored below the campaign.
     pub(super) has_roster: bool,
@@ -57,7 +57,7 @@ pub(super) struct Failure {
 }
 
 impl Campaign {
-    /// Reads a campaign, or returns the mistake in it.
+    /// Parses a campaign, or returns a description of the first error.
     pub(super) fn read(representation: &Representation) -> Result<Campaign, String> {
         let elements = representation.elements();
         let text = |name: &str| text(elements, name);
@@ -124,7 +124,7 @@ impl Campaign {
     }
 }
 
-/// Reads `01:00-05:00` as minutes.
+/// Parses a window such as `01:00-05:00` into minutes after midnight.
 fn window(text: &str) -> Result<(u32, u32), String> {
     let minutes = |time: &str| {
         let (hours, minutes) = time.trim().split_once(':')?;
@@ -147,7 +147,8 @@ impl Progress {
         self.skips.truncate(FAILURES_MAX);
     }
 
-    /// Returns the `why` of a campaign that nothing holds up: at its end, the last member that it could not use.
+    /// Returns the `why` of a campaign that is not blocked: the last skipped member once the campaign has ended,
+    /// otherwise an empty string.
     pub(super) fn remark(&self) -> String {
         match self.skips.first().filter(|_| self.plan.end.is_some()) {
             Some(Failure { device, why }) => format!("{} skipped, last {device}: {why}", self.plan.skipped),
@@ -263,7 +264,7 @@ pub(super) fn progress(representation: &Representation) -> Progress {
     }
 }
 
-/// Returns the fault of an execInstance that has ended; `None` if it succeeded.
+/// Returns the fault of a finished execInstance, or `None` if it succeeded.
 pub(super) fn fault(instance: &Representation) -> Option<String> {
     let code = result(instance, "faultCode").filter(|code| *code != "0")?;
     Some(format!("{code} {}", result(instance, "faultString").unwrap_or_default()))
@@ -274,7 +275,7 @@ pub(super) fn is_sent(instance: &Representation) -> bool {
     instance.text("execStatus") == Some("STARTED") || sent_at(instance).is_some()
 }
 
-/// Returns when the device fetched the command, in milliseconds since 1970, if an edge has noted it.
+/// Returns when the device fetched the command, in milliseconds since 1970, if an edge recorded it.
 pub(super) fn sent_at(instance: &Representation) -> Option<i64> {
     Some(Timestamp::parse(result(instance, "sentTime")?)?.0)
 }
@@ -305,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn a_campaign_is_read_as_people_write_it() {
+    fn campaign_parsing_is_lenient_and_reports_invalid_elements() {
         let read = campaign(
             "group /m2m/groups/g\ncommand download\nargument url = http://f/1?a=b\nstages 1%, 10 100\nwindow 23:30 - 4:00",
         );

@@ -1,67 +1,68 @@
-//! The plan of a campaign, without clocks and requests: which devices get the command next, and when it is over.
+//! Campaign scheduling, without clocks or requests: which devices receive the command next, and when the campaign ends.
 
 use std::collections::BTreeSet;
 
-/// The wishes of an operator.
+/// The operator's rollout settings.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Order {
-    /// Most devices that carry out the command at once.
+    /// Maximum number of devices that execute the command concurrently.
     pub(super) at_once: usize,
-    /// Shares of the group in percent, growing. A stage starts when the one before it has had successes.
+    /// Ascending percentages of the group. A stage starts only if the previous stage had successes.
     pub(super) stages: Vec<usize>,
-    /// Share of failures in percent above which the campaign stops itself.
+    /// Failure percentage above which the campaign stops automatically.
     pub(super) stop_above: usize,
-    /// Tries for each device.
+    /// Maximum number of attempts per device.
     pub(super) tries: u32,
-    /// Minutes that a device has for the command.
+    /// Command timeout per device, in minutes.
     pub(super) minutes: usize,
-    /// Minutes after midnight, UTC, between which devices get the command; `None`: always.
+    /// Time window in which devices receive the command, in minutes after midnight UTC; `None` means always.
     pub(super) window: Option<(u32, u32)>,
 }
 
 /// The state of a campaign; it is stored after every step.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Progress {
-    /// Number of devices in the group when the campaign began.
+    /// Number of devices in the group when the campaign started.
     pub(super) devices: usize,
     /// Number of devices that have had their turn.
     pub(super) begun: usize,
     pub(super) succeeded: usize,
     pub(super) failed: usize,
-    /// Number of devices that did not fetch the command in time. They say nothing about it, so they cannot stop the campaign.
+    /// Number of devices that did not fetch the command in time. They reveal nothing about the command, so they cannot
+    /// stop the campaign.
     pub(super) unreached: usize,
     /// Number of members that were deleted, left the group or are not devices.
     pub(super) skipped: usize,
     /// Number of devices that already ran the target version.
     pub(super) up_to_date: usize,
-    /// Devices that carry out the command.
+    /// Devices that are executing the command.
     pub(super) running: Vec<Run>,
-    /// Devices that get another try, with the number of earlier ones.
+    /// Devices that await a retry, each with its number of earlier attempts.
     pub(super) retries: Vec<(usize, u32)>,
     pub(super) end: Option<End>,
 }
 
-/// A device that carries out the command.
+/// A device that is executing the command.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Run {
-    /// Its position in the roster.
+    /// Position of the device in the roster.
     pub(super) device: usize,
-    /// Number of earlier tries.
+    /// Number of earlier attempts.
     pub(super) tries: u32,
-    /// When it got its turn, in milliseconds since 1970.
+    /// Start of the device's turn, in milliseconds since 1970.
     pub(super) since: i64,
     /// Name of the execInstance; empty until it is known.
     pub(super) instance: String,
 }
 
-/// The end of a device's turn.
+/// The outcome of a device's turn.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum TurnEnd {
     Succeeded,
     Failed,
-    /// It did not fetch the command in time.
+    /// The device did not fetch the command in time.
     Unreached,
-    /// The command was taken back before the device fetched it: the device has another turn later.
+    /// The command was withdrawn before the device fetched it. The device gets another turn later.
     TakenBack,
     /// The member was deleted, left the group or is not a device.
     Skipped,
@@ -69,7 +70,7 @@ pub(super) enum TurnEnd {
     UpToDate,
 }
 
-/// The end of a campaign.
+/// The outcome of a campaign.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum End {
     /// Every device has had its turn.
@@ -78,13 +79,13 @@ pub(super) enum End {
     Stopped,
 }
 
-/// Number of devices that must have ended before their failures can stop a campaign, unless a stage is smaller.
+/// Minimum number of results before failures can stop a campaign, unless a stage is smaller.
 const ENDED_MIN: usize = 10;
-/// Limit of commands that wait for offline devices, because each step reads all of them.
+/// Maximum number of commands queued for offline devices. The limit exists because each step reads all of them.
 const OFFLINE_MAX: usize = 1_000;
 
 impl Progress {
-    /// Takes the result of a device.
+    /// Records the result of a device.
     pub(super) fn ended(&mut self, device: usize, end: TurnEnd, order: &Order) {
         let Some(at) = self.running.iter().position(|run| run.device == device) else { return };
         let run = self.running.remove(at);
@@ -101,20 +102,20 @@ impl Progress {
         }
     }
 
-    /// Returns true if a device that has not fetched the command yet must not get it any more.
+    /// Returns true if commands that have not been fetched yet must be withdrawn.
     pub(super) fn is_closed(&self, order: &Order, is_paused: bool, now: i64) -> bool {
         is_paused || self.end.is_some() || !is_open(order.window, minute(now))
     }
 
-    /// Adds the devices that get the command now to those that run, and returns their number. `offline` has the devices
-    /// that have not fetched their command promptly; `now` is in milliseconds since 1970.
+    /// Adds the devices that receive the command now to `running`, and returns their number. `offline` contains the
+    /// devices that have not fetched their command promptly; `now` is in milliseconds since 1970.
     pub(super) fn next(&mut self, order: &Order, offline: &BTreeSet<usize>, now: i64) -> usize {
         let mut active = self.running.iter().filter(|run| !offline.contains(&run.device)).count();
         let results = self.succeeded + self.failed;
         let stage = self.stage_end(order, self.exposed());
         let is_settled = active == 0 && self.retries.is_empty();
         let is_over = is_settled && self.running.is_empty() && self.begun >= self.devices;
-        // Offline devices do not hold a stage back once half of it has reported.
+        // Offline devices do not block a stage once half of its devices have reported.
         let is_stage_over = is_settled && self.exposed() >= stage && 2 * results >= stage;
         let is_significant = results >= ENDED_MIN || is_stage_over || is_over;
         let fails_too_often = is_significant && self.failed * 100 > order.stop_above * results;
@@ -164,7 +165,7 @@ fn minute(now: i64) -> u32 {
     u32::try_from(now.rem_euclid(86_400_000) / 60_000).unwrap_or_default()
 }
 
-/// Returns true inside a window, which may go over midnight.
+/// Returns true if `minute` is inside the window, which may span midnight.
 fn is_open(window: Option<(u32, u32)>, minute: u32) -> bool {
     match window {
         None => true,
@@ -181,7 +182,7 @@ mod tests {
         Order { at_once: 50, stages: vec![1, 10, 100], stop_above: 5, tries: 1, minutes: 60, window: None }
     }
 
-    /// Runs a campaign in which some devices fail, and returns how many were asked in each step.
+    /// Runs a campaign in which some devices fail, and returns the number of devices started in each step.
     fn run(order: &Order, devices: usize, fails: impl Fn(usize, u32) -> bool) -> (Progress, Vec<usize>) {
         let mut progress = Progress { devices, ..Progress::default() };
         let mut steps = Vec::new();
@@ -220,14 +221,14 @@ mod tests {
     }
 
     #[test]
-    fn a_device_that_fails_gets_its_tries() {
+    fn a_failed_device_is_retried() {
         let order = Order { tries: 3, ..order() };
         let (progress, _) = run(&order, 100, |_, tries| tries < 2);
         assert_eq!((progress.succeeded, progress.failed, progress.end), (100, 0, Some(End::Finished)));
     }
 
     #[test]
-    fn devices_that_are_not_reached_stop_nothing() {
+    fn unreached_devices_do_not_stop_a_campaign() {
         let order = order();
         let mut progress = Progress { devices: 100, ..Progress::default() };
         while progress.next(&order, &BTreeSet::new(), 0) > 0 {
@@ -269,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn offline_devices_occupy_no_slot_and_hold_no_stage_back() {
+    fn offline_devices_occupy_no_slot_and_block_no_stage() {
         for stages in [vec![100], vec![25, 50, 100]] {
             let order = Order { stages, at_once: 2, ..order() };
             let offline: BTreeSet<usize> = (3..40).step_by(10).collect();
@@ -297,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_that_was_taken_back_comes_again_unless_the_campaign_has_ended() {
+    fn a_withdrawn_command_is_retried_unless_the_campaign_has_ended() {
         let order = order();
         let mut progress = Progress { devices: 100, ..Progress::default() };
         assert_eq!(progress.next(&order, &BTreeSet::new(), 0), 1);
@@ -311,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_begins_outside_its_window() {
+    fn no_command_starts_outside_the_window() {
         for (window, open, closed) in
             [((60, 300), 60, 300), ((1_380, 60), 0, 60), ((1_380, 60), 1_380, 1_379)]
         {

@@ -7,7 +7,7 @@ use crate::subtree::{ShardError, ShardHandle};
 use banyan_model::{Path, Representation};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Members in one page.
+/// Number of members per page.
 const PAGE: usize = 256;
 
 /// Returns the name and the representation of each page.

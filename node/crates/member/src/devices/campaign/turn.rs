@@ -12,16 +12,16 @@ use banyan_model::{
 use xxhash_rust::xxh3::xxh3_64;
 
 const MINUTE_MS: i64 = 60_000;
-/// Time for which a repeated request is recognised. After it the outcome is unknown.
+/// Time for which a retried request is deduplicated. After that, its outcome is unknown.
 const REMEMBERED_MS: i64 = 10 * MINUTE_MS;
-/// Devices with consecutive numbers whose requests share a session of the reply table.
+/// Number of consecutive devices whose requests share one client session in the reply table.
 const DEVICES_IN_SESSION: usize = 256;
-/// Time in which a device that is online is woken and fetches its command.
+/// Time within which an online device is expected to wake up and fetch its command.
 const FETCH_MS: i64 = 15_000;
-/// Time after its report of success in which a device must report the target version.
+/// Time within which a device must report the target version after it has reported success.
 const VERSION_MS: i64 = 5 * MINUTE_MS;
 
-/// A member of the roster that has its turn.
+/// A roster member whose turn is in progress.
 pub(super) struct Turn<'a> {
     pub(super) driver: &'a Driver,
     pub(super) campaign: &'a Campaign,
@@ -59,7 +59,7 @@ impl Turn<'_> {
             }
         }
         let created = driver.stored.representation.datetime("creationTime").unwrap_or_default().0;
-        // Each turn of a device has a request of its own.
+        // Each turn of a device has its own request id.
         let key =
             format!("campaign {} {created} {} {}", driver.path, run.since, run.device / DEVICES_IN_SESSION);
         let number = run.device % DEVICES_IN_SESSION + 1;
@@ -120,7 +120,7 @@ impl Turn<'_> {
         }
     }
 
-    /// Tells a failure of the device from a member that is gone, is not a device, or has never been in contact.
+    /// Distinguishes a device failure from a member that was deleted, is not a device, or has never connected.
     async fn explain(&self, error: &ResponsePrimitive) -> TurnState {
         if is_transient(error.status) {
             return TurnState::Pending;
@@ -131,7 +131,7 @@ impl Turn<'_> {
         }
         match self.driver.retrieve(self.member).await.map(|member| member.resource_type) {
             Ok(ResourceType::MgmtCmd) => failure,
-            // A device gets its commands with its deviceInfo.
+            // A device's mgmtCmds are created together with its deviceInfo.
             Ok(ResourceType::Scl | ResourceType::AttachedDevice) => match self.device_info().await {
                 Err(response) if response.status == StatusCode::NotFound => {
                     TurnState::Ended(TurnEnd::Unreached)
@@ -172,7 +172,7 @@ fn describe(error: &ResponsePrimitive) -> String {
     format!("{:?} {}", error.status, error.info)
 }
 
-/// Returns true if a repetition may have another outcome.
+/// Returns true if a retry may have a different outcome.
 fn is_transient(status: StatusCode) -> bool {
     matches!(
         status,

@@ -1,5 +1,5 @@
-//! What is left of a merged shard on this node: its own records, its log, and the records under its slots if the other
-//! shard has gone elsewhere.
+//! Leftovers of a merged shard on this node: its own records, its log, and the records in its slots if the target shard
+//! has moved elsewhere.
 
 use crate::directory::{Directory, DirectoryError, GROUP, Shards, View};
 use banyan_model::{
@@ -10,11 +10,11 @@ use banyan_proto::v1;
 use banyan_storage::GroupId;
 use std::collections::BTreeSet;
 
-/// What may be removed of a merged shard.
+/// The parts of a merged shard that may be removed.
 enum Leftovers {
-    /// Everything, as its slots belong to nobody here.
+    /// Everything, because no replica on this node owns the slots.
     All,
-    /// Its own records.
+    /// Only the shard's own records.
     OwnRecords,
 }
 
@@ -48,7 +48,7 @@ impl Directory {
         removable
     }
 
-    /// Returns what may be removed of a merged shard; `None` while the other shard may still need it.
+    /// Returns the removable parts of a merged shard, or `None` while the target shard may still need them.
     fn leftovers<S: Shards>(&self, shards: &S, view: &View, merge: &v1::Merge) -> Option<Leftovers> {
         let into = ShardId(merge.into);
         if shards.merge_progress(into).taken_since >= merge.since {
@@ -68,7 +68,7 @@ impl Directory {
     ) -> Result<(), DirectoryError> {
         let Some(merge) = self.merges_here(view).find(|merge| merge.shard == shard.0) else { return Ok(()) };
         let Some(leftovers) = self.leftovers(shards, view, merge) else { return Ok(()) };
-        // After a crash, neither the directory on disk nor the other shard must be older than the removal.
+        // After a crash, neither the metadata on disk nor the target shard may be older than the removal.
         self.make_durable(GROUP).await?;
         let mut ranges = shards.stop(&shard_of(merge)).await;
         if matches!(leftovers, Leftovers::OwnRecords) {
@@ -76,11 +76,11 @@ impl Directory {
         }
         self.inner.groups.forget(GroupId(shard.0), ranges).await?;
         self.inner.closed.lock().remove(&shard);
-        tracing::info!(shard = shard.0, into = merge.into, "what was left of a merged shard is removed");
+        tracing::info!(shard = shard.0, into = merge.into, "removed the remaining data of a merged shard");
         Ok(())
     }
 
-    /// Returns true if a new replica must wait, because this node has leftovers under its slots.
+    /// Returns true if a new replica must wait because this node has leftovers in its slots.
     pub(in crate::directory) fn meets_leftovers(
         &self,
         shard: &Shard,

@@ -1,4 +1,5 @@
-//! The steps of the shards that this node leads: one is closed, the other one takes over its records and slots.
+//! Merge steps on the shards that this node leads: the upper shard is closed, and the lower shard takes over its
+//! records and slots.
 
 use super::{LOOK, PERIOD, settled};
 use crate::directory::{Directory, DirectoryError, Shards, View};
@@ -13,14 +14,14 @@ use std::{
 };
 use tokio::time::sleep;
 
-/// Longest pause between two steps. The shard gets at least as much time for requests as the last step took, up to this
+/// Maximum delay between two steps. The shard gets at least as much time for requests as the last step took, up to this
 /// limit.
 const BREATH_MAX: Duration = Duration::from_millis(20);
 
 type Failure = Box<dyn Error + Send + Sync>;
 
 impl Directory {
-    /// Carries out the merges of shards with replicas on this node.
+    /// Executes the merges of shards with replicas on this node.
     pub(in crate::directory) async fn merge_shards<S: Shards>(
         &self,
         shards: &S,
@@ -37,7 +38,7 @@ impl Directory {
                 };
                 step.unwrap_or_else(|error| {
                     let error = &*error as &dyn Error;
-                    tracing::debug!(shard = merge.shard, error, "a merge goes on later");
+                    tracing::debug!(shard = merge.shard, error, "merge step failed; will retry");
                     true
                 })
             });
@@ -49,8 +50,8 @@ impl Directory {
         }
     }
 
-    /// Closes the upper shard of a merge, and notes when that is on this node's disk. Returns true if the merge waits for
-    /// it.
+    /// Closes the upper shard of a merge, and records when that is on this node's disk. Returns true if the merge is
+    /// waiting for this step.
     async fn close<S: Shards>(&self, shards: &S, view: &View, merge: &v1::Merge) -> Result<bool, Failure> {
         let settled = settled(&view.map.shards.shards, merge);
         if settled.is_none_or(|(upper, _)| !upper.replicas.contains(&self.node())) {
@@ -65,8 +66,8 @@ impl Directory {
             && lower.is_some_and(|lower| lower.uses(Feature::Merge))
         {
             group.wake().await;
-            // Requests wait from now on, so the others should not have to catch up first. The repeated entry tells them that
-            // the first one is committed.
+            // Requests block from now on, so the followers should already have caught up. The repeated entry tells them
+            // that the first one is committed.
             if is_closed() || self.are_level(&group.status()) {
                 shards.merge(id, MergeStep { since: merge.since, kind: MergeStepKind::Close }).await?;
             }
@@ -79,7 +80,7 @@ impl Directory {
         Ok(true)
     }
 
-    /// Has the lower shard take over the upper one, if this node leads it.
+    /// Makes the lower shard take over the upper shard, if this node leads the lower shard.
     async fn take<S: Shards>(&self, shards: &S, merge: &v1::Merge) -> Result<(), Failure> {
         let into = ShardId(merge.into);
         let step = MergeStep { since: merge.since, kind: MergeStepKind::Take(ShardId(merge.shard)) };
@@ -93,12 +94,12 @@ impl Directory {
         }
         if steps > 0 {
             let took = begin.elapsed();
-            tracing::info!(shard = merge.into, from = merge.shard, steps, ?took, "has taken over a shard");
+            tracing::info!(shard = merge.into, from = merge.shard, steps, ?took, "shard took over the records and slots of a merged shard");
         }
         Ok(())
     }
 
-    /// Opens a shard again that this node leads, if it was closed for a merge that was given up.
+    /// Reopens a shard that this node leads, if it was closed for a merge that was canceled.
     pub(in crate::directory) async fn reopen<S: Shards>(
         &self,
         shards: &S,
@@ -106,11 +107,11 @@ impl Directory {
         shard: ShardId,
     ) -> Result<(), Failure> {
         let Some(since) = shards.merge_progress(shard).closed_since else { return Ok(()) };
-        // An older directory knows nothing of the merge yet.
+        // Older metadata does not contain the merge yet.
         let is_over = view.state.epoch >= since
             && !view.state.merges.iter().any(|merge| (merge.shard, merge.since) == (shard.0, since));
         if is_over {
-            tracing::info!(shard = shard.0, "opens again: its merge was given up");
+            tracing::info!(shard = shard.0, "reopening the shard: its merge was canceled");
             shards.merge(shard, MergeStep { since, kind: MergeStepKind::Reopen }).await?;
         }
         Ok(())

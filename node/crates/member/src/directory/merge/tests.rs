@@ -34,12 +34,12 @@ fn with_plan(shard: u64) -> (v1::DirectoryState, v1::Merge) {
 }
 
 #[test]
-fn what_cannot_be_merged_is_refused_with_the_reason() {
+fn an_impossible_merge_is_rejected_with_the_reason() {
     let refused = |state: &v1::DirectoryState, shard| planned_merge(state, shard).expect_err("not possible");
     assert_eq!(refused(&state(), 9), "there is no shard 9");
     assert!(refused(&state(), 1).contains("merge shard 2"));
     let (merging, merge) = with_plan(5);
-    assert_eq!(refused(&merging, 2), "shard 2 is being merged: wait until that is over");
+    assert_eq!(refused(&merging, 2), "shard 2 is being merged: wait until the merge has finished");
     assert_eq!(plan(merging.clone(), &merge), merging, "once is enough");
     let mut moving = state();
     moving.shards[0].moving = true;
@@ -63,13 +63,13 @@ fn the_lower_shard_gets_the_slots_and_the_number_is_not_used_again() {
     let partly = end(after, &on(&[4]));
     assert_eq!(partly.merges[0].nodes, [4]);
     assert_eq!(end(partly, &on(&[])).merges, []);
-    assert_eq!(end(before.clone(), &on(&[])), before, "a plan does not end so");
+    assert_eq!(end(before.clone(), &on(&[])), before, "`end` ignores a merge that is only planned");
     assert_eq!(cancel(before, &planned).merges, []);
 }
 
 #[test]
-fn a_shard_that_came_from_a_merged_one_knows_who_had_its_slots_before() {
-    // 2 came from 1 and is on its nodes; 5 came from 2.
+fn the_child_of_a_merged_shard_inherits_its_parent() {
+    // Shard 2 was split from shard 1 and is on the same nodes; shard 5 was split from shard 2.
     let mut state = state();
     state.shards[1].parent = 1;
     state.shards[1].replicas = vec![3, 2, 1];
@@ -82,7 +82,7 @@ fn a_shard_that_came_from_a_merged_one_knows_who_had_its_slots_before() {
 }
 
 #[test]
-fn a_merge_goes_on_when_all_nodes_are_ready_for_it() {
+fn a_merge_proceeds_when_all_nodes_are_ready_for_it() {
     let view = |state: &v1::DirectoryState| View::try_from(state.clone()).expect("a directory");
     let report = |group, closed_since| v1::ReplicaReport { group, closed_since, ..Default::default() };
     let reports = |reports: &[(u64, &[(u64, u64)])]| -> Reports {
@@ -105,7 +105,7 @@ fn a_merge_goes_on_when_all_nodes_are_ready_for_it() {
     };
     let since = planned.since;
     let closed: &[(u64, u64)] = &[(5, since)];
-    assert_eq!(next(&state, &planned, &[(3, closed), (4, closed)], false), None, "one does not answer");
+    assert_eq!(next(&state, &planned, &[(3, closed), (4, closed)], false), None, "one does not respond");
     assert_eq!(next(&state, &planned, &[(3, closed), (4, closed), (5, &[(5, since - 1)])], false), None);
     let all = [(3, closed), (4, closed), (5, closed)];
     assert_eq!(next(&state, &planned, &all, false), Some(Kind::Merge(planned.clone())));
@@ -116,7 +116,7 @@ fn a_merge_goes_on_when_all_nodes_are_ready_for_it() {
     let rid: &[(u64, u64)] = &[(2, 0)];
     let left = next(&merged, &running, &[(3, closed), (5, rid)], false);
     let expected = v1::Merge { nodes: vec![4, 3], ..running.clone() };
-    assert_eq!(left, Some(Kind::EndMerge(expected)), "4 does not answer");
+    assert_eq!(left, Some(Kind::EndMerge(expected)), "4 does not respond");
     let lost = BTreeSet::from([NodeId(4)]);
-    assert_eq!(without(vec![running, planned], &lost).len(), 1, "what was only planned is given up");
+    assert_eq!(without(vec![running, planned], &lost).len(), 1, "the planned merge is canceled");
 }

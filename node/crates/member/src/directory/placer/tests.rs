@@ -12,10 +12,10 @@ use std::sync::atomic::AtomicUsize;
 
 const NODES: u64 = 1_000;
 const SHARDS: u64 = 100_000;
-/// The node that leads the directory; it has just joined.
+/// The metadata leader, which has just joined.
 const ME: u64 = NODES + 1;
 
-/// Members whose replicas are as the directory says.
+/// Members whose replicas match the metadata.
 struct Members {
     replies: BTreeMap<String, v1::ReplicasReply>,
     questions: AtomicUsize,
@@ -85,7 +85,7 @@ impl Neighbours for Members {
     }
 }
 
-/// Returns the directory of a cluster with these features in use, of which every fifth node is being emptied.
+/// Returns the metadata of a cluster with these features enabled, in which every fifth node is being drained.
 fn state(features: &[Feature]) -> v1::DirectoryState {
     let nodes: Vec<NodeId> = (1..=NODES).map(NodeId).collect();
     let member = |node| v1::NodeInfo { node, address: address(node), ..Default::default() };
@@ -117,13 +117,13 @@ async fn directory(store: &Store) -> Directory {
 }
 
 #[tokio::test]
-async fn a_round_asks_each_node_once_and_places_thousands_of_shards_by_few_entries() {
+async fn a_round_queries_each_node_once_and_places_thousands_of_shards_in_few_entries() {
     let folder = tempfile::tempdir().unwrap();
     let store = Store::open(&folder.path().join("data"), banyan_storage::Config::default()).unwrap();
     let directory = directory(&store).await;
     let state = state(&[Feature::Placement, Feature::BulkPlacement]);
     let octets = state.encoded_len() as u64;
-    assert!(octets <= 60 * SHARDS, "the directory has {octets} octets");
+    assert!(octets <= 60 * SHARDS, "the metadata has {octets} bytes");
 
     let members = Members::new(&state);
     let view = View::try_from(state).unwrap();
@@ -136,12 +136,12 @@ async fn a_round_asks_each_node_once_and_places_thousands_of_shards_by_few_entri
     for entry in &entries {
         let Kind::PlaceMany(places) = entry else { panic!("{entry:?}") };
         let octets = places.encoded_len();
-        assert!(octets <= 1 << 19, "an entry has {octets} octets");
+        assert!(octets <= 1 << 19, "an entry has {octets} bytes");
         moves += places.shards.iter().filter(|place| place.to.as_ref().unwrap().moving).count();
     }
     assert_eq!((moves, entries.len()), (4_800, 17));
 
-    // Until every member knows these entries, each shard has its own.
+    // Until every member supports bulk placement, each shard has its own entry.
     let older = vec![Feature::Placement.into()];
     let view = View { state: v1::DirectoryState { features: older, ..view.state }, ..view };
     let entries = directory.placements(&view, &reports);

@@ -106,7 +106,7 @@ fn the_first_use_of_a_key_activates_it_and_retires_the_older_ones() {
 }
 
 #[test]
-fn a_repetition_gets_the_same_answer_and_an_index_is_given_once() {
+fn a_retry_gets_the_same_result_and_an_index_is_assigned_once() {
     let mut keys = Memory::default();
     keys.bootstrap(1, NODE, 1, 10);
     assert_eq!(keys.bootstrap(2, NODE, 2, 10), Said::Kmr(1), "the same key");
@@ -118,7 +118,7 @@ fn a_repetition_gets_the_same_answer_and_an_index_is_given_once() {
 }
 
 #[test]
-fn a_pending_key_dies_and_leaves_no_row_but_its_node() {
+fn an_unused_pending_key_expires_and_leaves_only_its_node_record() {
     let mut keys = Memory::default();
     keys.bootstrap(1, NODE, 1, 10);
     assert!(matches!(keys.connect(1 + DAY, 77, Some(1), 20).outcome, Said::Refused(_)));
@@ -151,7 +151,7 @@ fn two_nodes_cannot_have_one_name() {
 }
 
 #[test]
-fn the_oldest_alias_makes_room() {
+fn the_oldest_alias_is_evicted() {
     let mut keys = Memory::default();
     let bind = |alias: &[usize]| {
         let alias = alias.iter().map(|number| format!("b-tid-{number}")).collect();
@@ -172,7 +172,7 @@ fn the_oldest_alias_makes_room() {
 }
 
 #[test]
-fn a_revoked_key_is_forgotten_with_its_connections_and_a_revoked_node_stays_out() {
+fn revocation_erases_a_key_with_its_connections_and_bars_a_revoked_node() {
     let mut keys = Memory::default();
     keys.bootstrap(1, NODE, 1, 10);
     keys.connect(2, 77, Some(1), 20);
@@ -191,7 +191,7 @@ fn a_revoked_key_is_forgotten_with_its_connections_and_a_revoked_node_stays_out(
 }
 
 #[test]
-fn the_oldest_connection_makes_room() {
+fn the_oldest_connection_is_evicted() {
     let mut keys = Memory::default();
     keys.bootstrap(1, NODE, 1, 250);
     for number in 0..=CONNECTIONS_MAX as u64 {
@@ -206,7 +206,7 @@ fn the_oldest_connection_makes_room() {
 /// After any commands in any order, names and fingerprints lead to existing records, every expiry has its index entry,
 /// and the records of one node stay within their limits.
 #[test]
-fn no_order_of_commands_leaves_a_loose_end() {
+fn no_command_sequence_leaves_a_dangling_record() {
     let mut seed = 1_u64;
     let mut draw = move |below: u64| {
         seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -315,7 +315,7 @@ impl Memory {
 fn a_token_lives_until_it_is_revoked_or_expires_and_leaves_nothing() {
     let mut keys = Memory::default();
     let Said::Token(made) = keys.add_token(1, 1, NA, 0) else { panic!("refused") };
-    assert_eq!(keys.add_token(9, 1, NA, 0), Said::Token(made), "a repetition has the first one's answer");
+    assert_eq!(keys.add_token(9, 1, NA, 0), Said::Token(made), "a retry gets the same result");
     assert!(matches!(keys.add_token(9, 1, "/m2m/applications/other", 0), Said::Refused(_)));
     keys.add_token(1, 2, NA, DAY);
 
@@ -330,7 +330,7 @@ fn a_token_lives_until_it_is_revoked_or_expires_and_leaves_nothing() {
 }
 
 #[test]
-fn tokens_are_bounded_for_each_entity_and_in_all() {
+fn tokens_are_limited_per_entity_and_in_total() {
     let mut keys = Memory::default();
     let of_entity = u32::try_from(TOKENS_OF_ENTITY_MAX).unwrap();
     for number in 0..of_entity {
@@ -352,7 +352,7 @@ fn tokens_are_bounded_for_each_entity_and_in_all() {
 }
 
 #[test]
-fn a_token_that_makes_no_sense_is_refused() {
+fn an_invalid_token_is_rejected() {
     let mut keys = Memory::default();
     for entity in ["", "na", "/m2m/applications/a\nb", &"/".repeat(2_000)] {
         assert!(matches!(keys.add_token(1, 1, entity, 0), Said::Refused(_)), "{entity:?}");

@@ -1,6 +1,6 @@
-//! Records of bearer tokens, by their SHA-256, with the entities that they speak for.
+//! Records of bearer tokens, keyed by their SHA-256 digest, with the entities that they authenticate.
 //!
-//! A revoked or expired token leaves no record: 256 random bits are never drawn twice.
+//! A revoked or expired token leaves no record: 256 random bits are never generated twice.
 
 use super::{Ledger, Records, Said, find, refused, storage_keys};
 use banyan_model::Uri;
@@ -9,13 +9,13 @@ use bytes::Bytes;
 
 /// Maximum number of tokens in the cluster.
 pub(super) const TOKENS_MAX: u32 = 10_000;
-/// Maximum number of tokens of one entity.
+/// Maximum number of tokens per entity.
 pub(super) const TOKENS_OF_ENTITY_MAX: usize = 32;
-/// Maximum length of an entity in octets.
+/// Maximum length of an entity in bytes.
 const ENTITY_OCTETS_MAX: usize = 1_024;
-/// Maximum length of a label in octets.
+/// Maximum length of a label in bytes.
 const LABEL_OCTETS_MAX: usize = 128;
-/// Length of a SHA-256 in octets.
+/// Length of a SHA-256 digest in bytes.
 const DIGEST_OCTETS: usize = 32;
 
 impl<R: Records> Ledger<'_, R> {
@@ -30,17 +30,17 @@ impl<R: Records> Ledger<'_, R> {
             return Ok(if token.entity == record.entity && token.label == record.label {
                 Said::Token(token)
             } else {
-                refused("there is a token with this digest")
+                refused("a token with this digest already exists")
             });
         }
         let tokens = self.tokens()?;
         if tokens >= TOKENS_MAX {
-            return Ok(refused(format!("there are {TOKENS_MAX} tokens, which is the most: revoke one")));
+            return Ok(refused(format!("the cluster already has the maximum of {TOKENS_MAX} tokens: revoke one")));
         }
         let of_entity = self.records.keys(storage_keys::tokens_of(&record.entity), TOKENS_OF_ENTITY_MAX)?;
         if of_entity.len() >= TOKENS_OF_ENTITY_MAX {
             let why =
-                format!("{} has {TOKENS_OF_ENTITY_MAX} tokens, which is the most: revoke one", record.entity);
+                format!("{} already has the maximum of {TOKENS_OF_ENTITY_MAX} tokens: revoke one", record.entity);
             return Ok(refused(why));
         }
         self.records.put(storage_keys::token_of(&record.entity, &digest), Bytes::new());
@@ -61,7 +61,7 @@ impl<R: Records> Ledger<'_, R> {
         Ok(Said::Done(1))
     }
 
-    /// Removes a token without a closure; edges know the expiry of a token anyway.
+    /// Removes a token without publishing a revocation; edges already know when a token expires.
     pub(super) fn remove_token(
         &mut self,
         digest: &[u8],
@@ -84,17 +84,17 @@ impl<R: Records> Ledger<'_, R> {
 
 fn sound(digest: &[u8], record: &v1::TokenRecord) -> Result<(), String> {
     if digest.len() != DIGEST_OCTETS {
-        return Err(format!("digest: must have {DIGEST_OCTETS} octets"));
+        return Err(format!("digest: must be {DIGEST_OCTETS} bytes long"));
     }
     let v1::TokenRecord { entity, label, .. } = record;
     let is_absolute = entity.starts_with('/') || Uri::parse(entity).is_some();
     if !is_absolute || entity.len() > ENTITY_OCTETS_MAX || entity.chars().any(char::is_control) {
         return Err(format!(
-            "entity: must be a path with sclBase or a URI of at most {ENTITY_OCTETS_MAX} octets"
+            "entity: must be a path that includes sclBase, or a URI, of at most {ENTITY_OCTETS_MAX} bytes"
         ));
     }
     if label.len() > LABEL_OCTETS_MAX || label.chars().any(char::is_control) {
-        return Err(format!("label: must have at most {LABEL_OCTETS_MAX} octets, all visible"));
+        return Err(format!("label: must be at most {LABEL_OCTETS_MAX} bytes long and contain no control characters"));
     }
     Ok(())
 }

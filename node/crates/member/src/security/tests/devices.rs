@@ -112,7 +112,7 @@ async fn removal_revokes_an_imported_key_and_the_tokens_of_the_device() {
     let closed = v1::Closed { node: status.node, ..Default::default() };
     assert!(
         bench.closures(before).await.closed.contains(&closed),
-        "edges hear of it by the node in the status"
+        "the revocation names the node in the status"
     );
 
     bench.add_device(2, false).await;
