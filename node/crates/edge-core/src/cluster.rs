@@ -1,10 +1,9 @@
-//! The way to the cluster: passes requests to the leader of their shard, and the answers back.
+//! Access to the cluster: forwards requests to their shard leader and returns the responses.
 //!
-//! In reading order: `forward` takes the requests of all bindings, with the rules for registrations (`registration`) and
-//! contacts; `poll` answers long polls, `listing` long listings, `readings` merges the readings of a container,
-//! `live` streams new ones; `route`
-//! finds the way to another SCL, `channel_requests` sends through one that has to poll; `tokens` looks bearer tokens up,
-//! `closures` hears what was revoked.
+//! In reading order: `forward` receives the requests of all bindings and applies the rules for registrations
+//! (`registration`) and contacts; `poll` serves long polls and `listing` long listings; `readings` merges a container's
+//! readings and `live` streams new ones; `route` finds the route to another SCL; `channel_requests` sends to an SCL
+//! that has to poll; `tokens` looks up bearer tokens; `closures` receives revocations.
 
 pub(crate) mod channel_requests;
 pub(crate) mod route;
@@ -35,10 +34,10 @@ use banyan_model::Timestamp;
 use banyan_program::clock;
 use std::time::Duration;
 
-/// Time limit for a question to the keys' group; a failover takes less than two seconds.
+/// Timeout for a query to the key group; a failover takes less than two seconds.
 pub const KEYS_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Returns the time by this machine's clock.
+/// Returns the current time of the local clock.
 pub fn now() -> Timestamp {
     Timestamp(clock::now_ms())
 }

@@ -1,4 +1,4 @@
-//! The settings that all protocols share, and the errors in any settings of an edge.
+//! The settings that all protocols share, and the error type for all edge settings.
 
 mod cors;
 mod credentials;

@@ -1,10 +1,10 @@
 //! The checks that every listener applies to its clients (docs/decisions/0083).
 //!
-//! An edge has one [`Guard`], so a client gets each limit once, whichever protocols it uses. In reading order: `rates`
-//! limits requests per second, `identity` has the current credentials, `reload` follows their file, `removed_devices`
-//! withholds those of removed devices, `token_watches` notices when a token of the cluster ends, `pools` shares out streams,
-//! polls, listings and watches, and `pages` checks Host and Origin. `removals` looks up whether a device was removed, and
-//! `revocable_cache` caches such responses.
+//! An edge has one [`Guard`], so a client's limits are shared across all protocols. In reading order: `rates` limits
+//! requests per second, `identity` holds the current credentials, `reload` reloads their file, `removed_devices`
+//! disables the credentials of removed devices, `token_watches` detects when a cluster token expires or is revoked,
+//! `pools` allocates permits for streams, polls, listings and watches, and `pages` checks Host and Origin. `removals`
+//! looks up whether a device was removed, and `revocable_cache` caches such responses.
 
 mod identity;
 mod pages;
@@ -93,7 +93,7 @@ impl Guard {
         }
     }
 
-    /// Returns the part that has to hear of revocations.
+    /// Returns the component that must receive revocations.
     pub fn revocable(&self) -> Option<Arc<dyn Revocable>> {
         Some(Arc::clone(self.tokens.as_ref()?) as _)
     }

@@ -1,7 +1,7 @@
 //! The interface between an edge and its protocols.
 //!
-//! A protocol binds its ports before anything else runs, accepts connections at once, and responds to their requests once the
-//! cluster is known. docs/adding-a-protocol.md describes how to add one.
+//! A protocol binds its ports before anything else runs, accepts connections immediately, and responds to their
+//! requests once the cluster is known. docs/adding-a-protocol.md describes how to add one.
 
 mod once_open;
 
@@ -32,37 +32,38 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// Limit of connections that wait to be accepted, unless the system's own limit (`net.core.somaxconn`) is lower. All
-/// devices of an edge that has stopped come to the others at once.
+/// Listen backlog, unless the system's limit (`net.core.somaxconn`) is lower. When an edge stops, all its devices
+/// reconnect to the other edges at the same time.
 const BACKLOG: u32 = 65_535;
 
-/// A way into the edge for one kind of peer.
+/// An inbound protocol: the listeners for one kind of peer.
 pub trait Inbound: Send + Sync {
-    /// Returns its ports that are bound, before [`Inbound::serve`] takes them.
+    /// Returns the bound ports, until [`Inbound::serve`] takes ownership of them.
     fn ports(&self) -> Vec<&Port>;
 
-    /// Returns the addresses of its UDP sockets, each with the name of its setting.
+    /// Returns the addresses of the UDP sockets, each with the name of its setting.
     fn datagram_addresses(&self) -> Vec<(&'static str, SocketAddr)> {
         Vec::new()
     }
 
-    /// Takes connections. Their requests wait for [`Inbound::open`], or are refused until then.
+    /// Starts accepting connections. Their requests wait for [`Inbound::open`], or are rejected until then.
     ///
     /// # Errors
     /// TLS cannot be set up.
     fn serve(&mut self, edge: &EdgeContext, tasks: &mut JoinSet<()>) -> Result<(), StartError>;
 
-    /// Returns its sessions or logins that the cluster may revoke, once it serves.
+    /// Returns the sessions or logins that the cluster may revoke, once the protocol is serving.
     fn revocable(&self) -> Option<Arc<dyn Revocable>> {
         None
     }
 
-    /// Returns the API that it adds to the listeners for applications. It is called before [`Inbound::open`].
+    /// Returns the API that the protocol adds to the application listeners. Called before [`Inbound::open`].
     fn http_api(&mut self, _cluster: &ClusterContext) -> Option<Arc<dyn HttpApi>> {
         None
     }
 
-    /// Lets requests in, now that the cluster is known. Returns the ways out that its peers make possible.
+    /// Starts accepting requests, now that the cluster is known. Returns the outbound handlers that reach this
+    /// protocol's peers.
     fn open(&mut self, edge: &EdgeContext, cluster: &ClusterContext) -> Vec<Box<dyn Outbound>>;
 }
 
@@ -86,9 +87,9 @@ pub enum StartError {
     },
 }
 
-/// A TCP port that is bound and takes no connection yet.
+/// A TCP port that is bound but does not accept connections yet.
 pub struct Port {
-    /// Name of its address in the settings.
+    /// Name of the setting with the address.
     pub setting: &'static str,
     /// The bound address.
     pub address: SocketAddr,
@@ -96,7 +97,7 @@ pub struct Port {
 }
 
 impl Port {
-    /// Binds the port that a setting names, if it does.
+    /// Binds the address of a setting; `None` if the setting is unset.
     pub fn bind(setting: &'static str, address: Option<SocketAddr>) -> Result<Option<Port>, StartError> {
         let Some(address) = address else { return Ok(None) };
         let bind = || {
@@ -109,7 +110,7 @@ impl Port {
         bind().map(Some).map_err(|source| StartError::Listen { address, source })
     }
 
-    /// Returns its socket, for protocols other than HTTP.
+    /// Returns the socket, for protocols other than HTTP.
     pub fn into_listener(self) -> TcpListener {
         self.listener
     }
@@ -126,29 +127,29 @@ impl Port {
     }
 }
 
-/// Parts of the edge that every way in uses.
+/// The parts of the edge that every inbound protocol uses.
 pub struct EdgeContext {
     /// The settings with which the edge started.
     pub config: Arc<SharedConfig>,
     /// The limits and credentials.
     pub guard: Arc<Guard>,
-    /// The client of the nodes.
+    /// The cluster client.
     pub client: banyan_client::Client,
     /// The metrics of the whole edge.
     pub metrics: Arc<Metrics>,
     /// TLS with the certificate of `[tls]`.
     pub tls: Option<Arc<dyn Channel>>,
-    /// The same for the listeners in `tls.client_certificate_optional`.
+    /// Like `tls`, for the listeners in `tls.client_certificate_optional`.
     pub optional_tls: Option<Arc<dyn Channel>>,
-    /// TLS to contacts and web hooks.
+    /// TLS for connections to contacts and webhooks.
     pub contact_tls: Option<Arc<tls::ClientConfig>>,
-    /// The rules for registrations of SCLs.
+    /// The rules for SCL registrations.
     pub registrations: Arc<Registrations>,
     /// The console's record of requests, if there is a console.
     pub recorder: Option<Arc<Recorder>>,
-    /// Reference point of applications: dIa at a gateway, else mIa.
+    /// Reference point for applications: dIa at a gateway, otherwise mIa.
     pub point: ReferencePoint,
-    /// True once requests are let in.
+    /// True once the edge accepts requests.
     pub is_open: Arc<AtomicBool>,
     /// Cancelled when the edge stops.
     pub stop: CancellationToken,
@@ -161,7 +162,7 @@ impl EdgeContext {
         if is_optional { self.optional_tls.clone() } else { self.tls.clone() }
     }
 
-    /// Returns the limits of the settings for the connections of a port that is not served by HTTP.
+    /// Returns an acceptor with the configured connection limits, for a port that does not serve HTTP.
     pub fn acceptor(&self) -> Acceptor {
         let limits = &self.config.limits;
         Acceptor {
@@ -174,7 +175,7 @@ impl EdgeContext {
         }
     }
 
-    /// Serves a port with the limits of the settings, and counts its connections.
+    /// Serves a port with the configured limits, and counts its connections.
     pub fn serve<S: Service>(
         &self,
         port: Port,
@@ -204,7 +205,7 @@ impl EdgeContext {
         port.serve(server, service, self.stop.clone(), tasks);
     }
 
-    /// Counts the answers of services at a reference point, and records them for the console.
+    /// Counts the responses of services at a reference point, and records them for the console.
     pub fn with_request_counters<S, const N: usize>(
         &self,
         point: &'static str,
@@ -221,22 +222,22 @@ pub type EdgeBinding = Binding<Forwarder, Arc<dyn Identity>>;
 pub struct ClusterContext {
     /// Scheme and authority at which others reach this SCL.
     pub public_uri: String,
-    /// Client for addresses that strangers choose.
+    /// Client for addresses that untrusted peers choose.
     pub contacts: Client,
     /// Identifies applications by the credentials of the settings and of the cluster.
     pub identity: Arc<dyn Identity>,
-    /// Further APIs at the listeners for applications.
+    /// Additional APIs on the application listeners.
     pub apis: Vec<Arc<dyn HttpApi>>,
     config: binding::Config,
     forwarder: Forwarder,
     relay: Relay,
     refused: Arc<RefusalCounters>,
-    /// Its limit for bodies in memory holds for all bindings together.
+    /// The binding whose memory budget for bodies all bindings share.
     first: EdgeBinding,
 }
 
 impl ClusterContext {
-    /// Creates the context, without further APIs.
+    /// Creates the context, without additional APIs.
     pub fn new(
         config: binding::Config,
         identity: Arc<dyn Identity>,
@@ -262,17 +263,17 @@ impl ClusterContext {
         &self.config.scl
     }
 
-    /// Returns the way to the cluster for requests that did not come by HTTP.
+    /// Returns the forwarder to the cluster, for requests that did not arrive over HTTP.
     pub fn forwarder(&self) -> &Forwarder {
         &self.forwarder
     }
 
-    /// Returns the limit for bodies in memory, which holds for all protocols together.
+    /// Returns the memory budget for bodies, which all protocols share.
     pub fn budget(&self) -> Budget {
         self.first.budget().clone()
     }
 
-    /// Returns a binding for requesters who are identified in this way.
+    /// Returns a binding that identifies clients with this identity provider.
     pub fn binding(&self, identity: Arc<dyn Identity>) -> EdgeBinding {
         let binding = Binding::new(self.config.clone(), identity, self.forwarder.clone());
         let binding = binding.with_rates(self.forwarder.guard.rates());

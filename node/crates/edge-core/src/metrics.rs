@@ -31,7 +31,7 @@ pub struct Metrics {
     request_counters: Mutex<Vec<Arc<RequestCounters>>>,
     listeners: Mutex<Vec<Arc<Listener>>>,
     in_flight: Gauge,
-    /// Counts what the limits of listeners and of the edge itself refused.
+    /// Counts rejections caused by the limits of the listeners and of the edge itself.
     pub refused: Arc<RefusalCounters>,
     pub(crate) full: LimitCounters,
     unanswered: FailureCounters,
@@ -39,7 +39,7 @@ pub struct Metrics {
     pub(crate) streams: Gauge,
     /// Open live streams.
     pub live_streams: Gauge,
-    /// Devices that were refused, for the report to the nodes.
+    /// Rejected devices, for the report to the nodes.
     pub strangers: Arc<Strangers>,
     protocols: Mutex<Vec<Arc<dyn ProtocolMetrics>>>,
     /// Bootstraps on mId.
@@ -55,7 +55,7 @@ pub struct Metrics {
 
 /// The metrics that a protocol adds to those of the edge.
 pub trait ProtocolMetrics: fmt::Debug + Send + Sync {
-    /// Writes them to the page of metrics.
+    /// Writes the protocol's metrics to the metrics page.
     ///
     /// # Errors
     /// Writing to the page failed.
@@ -84,7 +84,7 @@ counters! {
 }
 
 counters! {
-    /// Requests that the cluster did not answer, by reason.
+    /// Requests that got no response from the cluster, by reason.
     pub(crate) struct FailureCounters {
         /// Too many requests in flight, here or at the node.
         busy = "busy",
@@ -111,7 +111,7 @@ counters! {
 counters! {
     /// Requests to create a key or connection, by result.
     pub struct CreationCounters {
-        /// It was created.
+        /// The key or connection was created.
         done = "done",
         /// The request was rejected.
         refused = "refused",
@@ -126,7 +126,7 @@ impl CreationCounters {
     }
 }
 
-/// Counts one item in a gauge as long as it exists.
+/// Increments a gauge, and decrements it when dropped.
 #[derive(Debug)]
 pub(crate) struct GaugeGuard<G: Borrow<Gauge>>(G);
 
@@ -160,13 +160,13 @@ impl Metrics {
         self.protocols.lock().clone()
     }
 
-    /// Adds the client's counters of refused requests to the page.
+    /// Adds the client's counters of rejected requests to the page.
     pub fn watch(&self, client: &Client) {
         // Errors are ignored: an edge has one client.
         let _ = self.client_refusals.set(Arc::clone(client.refused()));
     }
 
-    /// Counts the answers of services at a reference point; a console's recorder gets them, too.
+    /// Counts the responses of services at a reference point, and passes them to the console's recorder, if any.
     pub(crate) fn with_request_counters<S, const N: usize>(
         &self,
         point: &'static str,
@@ -218,7 +218,7 @@ impl Metrics {
         *self.closures_updated_at.lock() = Some(Instant::now());
     }
 
-    /// Returns the requests since the start.
+    /// Returns the request totals since startup.
     pub(crate) fn totals(&self) -> Totals {
         let mut totals = Totals::default();
         for counters in self.request_counters.lock().iter() {
@@ -236,7 +236,7 @@ impl Metrics {
         totals
     }
 
-    /// Returns the number of connections that stand.
+    /// Returns the number of open connections.
     pub(crate) fn connections(&self) -> u64 {
         let connections =
             self.listeners.lock().iter().map(|listener| listener.connections.get()).sum::<i64>();
@@ -254,14 +254,14 @@ impl Metrics {
         self.refusals(page)?;
         let listeners = self.listeners.lock().clone();
         let connections = listeners.iter().map(|listener| (listener.name, listener.connections.get()));
-        page.gauges("edge_connections", "Connections that stand, by listener.", by("listener", connections))?;
+        page.gauges("edge_connections", "Open connections, by listener.", by("listener", connections))?;
         let handshakes = listeners.iter().flat_map(|listener| {
             let labels = move |result| [("listener", listener.name), ("result", result)];
             listener.handshakes.all().map(move |(result, count)| (labels(result), count.get()))
         });
         page.counters(
             "edge_handshakes",
-            "Connections that were accepted, by what came of the handshake.",
+            "Accepted connections, by handshake result.",
             handshakes,
         )?;
         page.counts(
@@ -270,7 +270,7 @@ impl Metrics {
             "result",
             self.deliveries.all(),
         )?;
-        page.gauge("edge_egress_streams", "Nodes that this edge takes deliveries from.", self.streams.get())?;
+        page.gauge("edge_egress_streams", "Nodes from which this edge receives deliveries.", self.streams.get())?;
         self.protocols().iter().try_for_each(|protocol| protocol.write(page))?;
         self.mid(page)?;
         self.certificates.tell(page)
@@ -284,18 +284,18 @@ impl Metrics {
             };
             counters.counts().map(move |(method, status, count)| (labels(method, status), count))
         });
-        page.counters("edge_requests", "Requests that were answered.", counts)?;
+        page.counters("edge_requests", "Completed requests.", counts)?;
         let times = request_counters.iter().flat_map(|counters| {
             let labels = move |method| [("reference_point", counters.point), ("method", method)];
             counters.times().map(move |(method, times)| (labels(method), times))
         });
         page.histograms(
             "edge_request_seconds",
-            "How long their answers took, those of long polls left out.",
+            "Request duration in seconds, excluding long polls.",
             times,
         )?;
-        page.gauge("edge_requests_in_flight", "Requests that are not answered yet.", self.in_flight.get())?;
-        page.gauge("edge_live_streams", "Live streams that clients read.", self.live_streams.get())
+        page.gauge("edge_requests_in_flight", "Requests in flight.", self.in_flight.get())?;
+        page.gauge("edge_live_streams", "Open live streams.", self.live_streams.get())
     }
 
     fn refusals(&self, page: &mut Page<'_>) -> fmt::Result {
@@ -305,12 +305,12 @@ impl Metrics {
         let client_refusals = client_refusals.map(|(limit, count)| (limit.to_owned(), count.get()));
         page.counters(
             "edge_refused",
-            "Connections and requests that were refused because there were too many, by the setting that bounds them.",
+            "Connections and requests rejected for exceeding a limit, by the limit's setting.",
             by("limit", edge_refusals.chain(client_refusals)),
         )?;
         page.counts(
             "edge_unanswered",
-            "Requests that the cluster did not answer, by why.",
+            "Requests that got no response from the cluster, by reason.",
             "why",
             self.unanswered.all(),
         )
@@ -321,14 +321,14 @@ impl Metrics {
         let creations = creations.into_iter().flat_map(|(what, counters)| {
             counters.all().map(move |(result, count)| ([("what", what), ("result", result)], count.get()))
         });
-        page.counters("edge_mid_made", "Bootstraps and service connections that were asked for.", creations)?;
-        // Without mId and tokens the edge does not ask for closures.
+        page.counters("edge_mid_made", "Requests for bootstraps and service connections.", creations)?;
+        // Without mId and tokens, the edge does not poll for revocations.
         if let Some(updated_at) = *self.closures_updated_at.lock() {
-            page.counter("edge_mid_closures", "Keys and tokens that were revoked.", self.closures.get())?;
+            page.counter("edge_mid_closures", "Revoked keys and tokens.", self.closures.get())?;
             let age = updated_at.elapsed().as_secs_f64();
-            page.gauge("edge_mid_closures_age_seconds", "Since it was last heard what is revoked.", age)?;
+            page.gauge("edge_mid_closures_age_seconds", "Seconds since the last revocation update.", age)?;
         }
         let audit_lost = self.audit_lost.get();
-        page.counter("edge_audit_lost", "Refusals on mId for which the audit log had no room.", audit_lost)
+        page.counter("edge_audit_lost", "mId rejections dropped because the audit queue was full.", audit_lost)
     }
 }

@@ -1,10 +1,11 @@
-//! Ways out: one stream to each node, through which the node hands out jobs and gets their results.
+//! Egress: one stream to each node, over which the node dispatches jobs and receives their results.
 //!
-//! `sender` sends notifies (`notify`) and requests (`scl_request`), which every edge can do. A way in may add ways out for
-//! its peers ([`Outbound`]).
+//! `sender` sends notifications (`notify`) and requests (`scl_request`), which every edge can do. An inbound protocol
+//! may add handlers that reach its own peers ([`Outbound`]).
 //!
-//! A job belongs to the node that handed it out. When a stream ends for any reason, the node takes back the jobs without
-//! a result. So nothing is stored here, and an interrupted delivery is repeated: at least once, never lost.
+//! A job belongs to the node that dispatched it. When a stream closes for any reason, the node reclaims the jobs
+//! without a result. The edge therefore stores nothing, and an interrupted delivery is retried: delivery is at least
+//! once.
 
 mod notify;
 mod post;
@@ -33,28 +34,28 @@ use tokio::{task::JoinHandle, time::timeout_at};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-/// A way out for jobs that not every edge can do.
+/// A handler for jobs that not every edge can run.
 pub trait Outbound: Send + Sync {
     /// Returns the ability that such a job needs.
     fn ability(&self) -> EdgeAbility;
 
-    /// Does a job.
+    /// Runs a job.
     fn deliver<'a>(&'a self, job: &'a DeliveryJob, limit: Duration) -> BoxFuture<'a, Delivery>;
 }
 
-/// The label of a job that is for another edge, and is not counted.
+/// The label of a job that another edge has to run. Such jobs are not counted.
 const ELSEWHERE: &str = "elsewhere";
 
 /// Result of a job.
 pub struct Delivery {
     /// The result for the node.
     pub result: DeliveryResult,
-    /// The result as a metric's label.
+    /// The result as a metric label.
     pub label: &'static str,
 }
 
 impl Delivery {
-    /// Returns the result of a job whose receiver answered with this status.
+    /// Returns the result of a job whose receiver responded with this status.
     pub fn answered(job: u64, status: StatusCode) -> Delivery {
         let outcome = convert::outcome_of_http(status.as_u16().into()).into();
         let http_status = status.as_u16().into();
@@ -62,14 +63,14 @@ impl Delivery {
         Delivery { result, label: label(status) }
     }
 
-    /// Returns the result of a job for a peer to which this edge has no way.
+    /// Returns the result of a job for a peer that this edge cannot reach.
     pub fn elsewhere(job: u64) -> Delivery {
-        let mut delivery = Delivery::failed(job, "no edge has heard from it lately".to_owned(), ELSEWHERE);
+        let mut delivery = Delivery::failed(job, "no edge has had recent contact with the device".to_owned(), ELSEWHERE);
         delivery.result.is_elsewhere = true;
         delivery
     }
 
-    /// Returns the result of a job that reached nobody. `label`: `unanswered` or `undeliverable`.
+    /// Returns the result of a job that did not reach its receiver. `label` is `unanswered` or `undeliverable`.
     pub fn failed(job: u64, why: String, label: &'static str) -> Delivery {
         let outcome = DeliveryOutcome::NotReached.into();
         let result = DeliveryResult { job, transport_error: why, outcome, ..DeliveryResult::default() };
@@ -77,7 +78,7 @@ impl Delivery {
     }
 }
 
-/// All ways out of an edge.
+/// All outbound handlers of an edge.
 pub struct Outbounds {
     /// Runs the jobs that every edge can run.
     pub sender: Sender,
@@ -95,7 +96,7 @@ impl Outbounds {
     }
 }
 
-/// Keeps a stream to every member of the map until the edge stops, then waits for the deliveries in flight.
+/// Keeps a stream open to every cluster member until the edge stops, then waits for the deliveries in flight.
 pub async fn run(
     client: Client,
     outbounds: Outbounds,
@@ -106,7 +107,7 @@ pub async fn run(
     stop: CancellationToken,
 ) {
     let mut reporter = Reporter::new(Arc::clone(&metrics), listen);
-    // The first report is due at once.
+    // The first report is due immediately.
     reporter.next().await;
     let stream = Arc::new(Stream {
         client: client.clone(),
@@ -122,7 +123,7 @@ pub async fn run(
     while !stop.is_cancelled() {
         let members =
             maps.borrow_and_update().as_ref().map(|map| map.members.keys().copied().collect::<Vec<_>>());
-        // A stream to a node that is no longer a member ends by itself.
+        // A stream to a node that is no longer a member closes by itself.
         streams.retain(|_, task| !task.is_finished());
         for node in members.unwrap_or_default() {
             streams
@@ -140,14 +141,14 @@ pub async fn run(
         if timeout_at(deadline, &mut task).await.is_err() {
             warn!(
                 %node,
-                "deliveries were still in flight when the edge stopped; the node makes them again"
+                "deliveries were still in flight when the edge stopped; the node will retry them"
             );
             task.abort();
         }
     }
 }
 
-/// Returns the ability that a job needs. Nodes of 0.2.0 and earlier do not name it.
+/// Returns the ability that a job needs. Nodes of 0.2.0 and earlier do not specify it.
 fn needed_ability(job: &DeliveryJob) -> EdgeAbility {
     match (job.needs(), &job.what) {
         (EdgeAbility::Unspecified, Some(What::Wake(_))) => EdgeAbility::ManagedDevices,
@@ -163,7 +164,7 @@ fn format(media: i32) -> Result<Format, ConversionError> {
     })
 }
 
-/// Returns a status as a metric's label.
+/// Returns the metric label for a status.
 fn label(status: StatusCode) -> &'static str {
     match status.as_u16() {
         200..=299 => "confirmed",

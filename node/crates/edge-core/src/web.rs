@@ -21,10 +21,10 @@ use std::{
 };
 use tokio::time::timeout;
 
-/// Time that a request waits for the cluster to be found.
+/// How long a request waits for the edge to connect to the cluster.
 const FOUND_WITHIN: Duration = Duration::from_secs(1);
 
-/// A further API for the resource tree, at the listeners of ETSI M2M.
+/// An additional API for the resource tree, on the ETSI M2M listeners.
 pub trait HttpApi: Send + Sync {
     /// Returns true if the request is for this API.
     fn handles(&self, request: &Request<RequestBody>) -> bool;
@@ -53,12 +53,12 @@ pub struct WebService {
 }
 
 impl WebService {
-    /// Creates a service that answers scripts of web pages, too.
+    /// Creates a service that also responds to scripts on web pages.
     pub fn for_pages(origins: Vec<String>, listener: Option<SocketAddr>) -> WebService {
         WebService { cors: Cors(origins), listener, ..WebService::default() }
     }
 
-    /// Lets the requests of applications in, including those for the further APIs.
+    /// Starts accepting application requests, including those for the additional APIs.
     pub fn open_for_applications(
         &self,
         edge: &EdgeContext,
@@ -69,7 +69,7 @@ impl WebService {
         self.open(cluster.binding(identity).over(edge.point));
     }
 
-    /// Lets requests in.
+    /// Starts accepting requests.
     pub fn open(&self, binding: EdgeBinding) {
         self.binding.open(binding);
     }
@@ -87,13 +87,13 @@ impl Service for WebService {
 }
 
 impl WebService {
-    /// Answers a request, also one that was translated from another protocol.
+    /// Responds to a request, which may have been translated from another protocol.
     pub async fn respond(&self, request: Request<RequestBody>, peer: &Peer) -> Response {
         if let Some(permission) = self.cors.permission(request.method(), request.headers()) {
             return permission;
         }
         let page = self.cors.allowed(request.headers());
-        // An edge that has just started finds the cluster in a moment.
+        // An edge that has just started connects to the cluster shortly.
         let mut response = match timeout(FOUND_WITHIN, self.binding.wait()).await {
             Ok(binding) => match (self.answer_early(binding, &request, peer), self.api_for(&request)) {
                 (Some(answer), _) => answer,
@@ -143,9 +143,9 @@ impl WebService {
     }
 }
 
-/// Returns the answer to a request that comes before the cluster is known.
+/// Returns the response to a request that arrives before the cluster is known.
 pub fn cluster_unknown<B>(request: &Request<B>) -> Response {
-    let info = "the cluster is not found yet".to_owned();
+    let info = "the edge has not connected to the cluster yet".to_owned();
     let unavailable = ResponsePrimitive::status(StatusCode::ServiceUnavailable);
     refusal(request, ResponsePrimitive { info, retry_after_ms: Some(1_000), ..unavailable })
 }

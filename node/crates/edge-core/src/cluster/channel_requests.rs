@@ -1,4 +1,4 @@
-//! Requests through a communicationChannel: the cluster passes them to the SCL that polls it, and returns the answer.
+//! Requests through a communicationChannel: the cluster passes them to the SCL that polls it, and returns the response.
 
 use banyan_client::Client;
 use banyan_model::{Body, Path, Refusal, StatusCode, value::Struct};

@@ -1,6 +1,6 @@
-//! Asks the keys' group for revoked keys and tokens, and ends what belongs to them at this edge.
+//! Polls the key group for revoked keys and tokens, and closes everything that uses them at this edge.
 //!
-//! The leader holds a question for half a second at most. So a leader that was deposed without knowing it is noticed
+//! The leader holds a poll for at most half a second, so the edge detects a leader that was deposed without knowing it
 //! early enough for a revocation to take effect within a second.
 
 use crate::metrics::Metrics;
@@ -12,18 +12,18 @@ use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
 const HOLD: Duration = Duration::from_millis(500);
-/// Time that an answer may take beyond [`HOLD`].
+/// Time that a response may take beyond [`HOLD`].
 const SLACK: Duration = Duration::from_secs(1);
-/// Minimum time from one question to the next.
+/// Minimum interval between polls.
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// Sessions, logins or tokens of this edge that the cluster may revoke.
 pub trait Revocable: Send + Sync {
-    /// Ends what was revoked. `asked_at`: time of the question; until then all revocations are known.
+    /// Closes whatever was revoked. All revocations are known up to `asked_at`, the time of the query.
     fn apply<'a>(&'a self, asked_at: Instant, closures: &'a Closures) -> BoxFuture<'a, ()>;
 }
 
-/// Applies closures until the edge stops.
+/// Applies revocations until the edge stops.
 pub async fn follow(
     client: Client,
     targets: Vec<Arc<dyn Revocable>>,
@@ -41,7 +41,7 @@ pub async fn follow(
                     apply_to_all(&targets, asked_at, &closures).await;
                     metrics.record_closures_update();
                 }
-                Err(failure) => debug!(%failure, "what was closed is asked for again"),
+                Err(failure) => debug!(%failure, "failed to fetch revocations; retrying"),
             }
             sleep_until(asked_at + PAUSE).await;
         }
@@ -49,7 +49,7 @@ pub async fn follow(
     stop.run_until_cancelled(following).await;
 }
 
-/// Applies closures to all targets at once, so that one that has to ask the cluster delays no other.
+/// Applies revocations to all targets concurrently, so that a target that has to query the cluster delays no other.
 async fn apply_to_all(targets: &[Arc<dyn Revocable>], asked_at: Instant, closures: &Closures) {
     join_all(targets.iter().map(|target| target.apply(asked_at, closures))).await;
 }

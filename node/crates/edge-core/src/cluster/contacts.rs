@@ -1,12 +1,12 @@
-//! Contacts that can be called from here.
+//! Checks whether this edge can send requests to a contact.
 
 use banyan_http::Client;
 use banyan_model::Scl;
 
-/// Checks which contacts can be called from here.
+/// Checks which contacts this edge can call.
 #[derive(Clone)]
 pub struct Contacts {
-    /// Knows which addresses may be called.
+    /// The client that decides which addresses are allowed.
     pub client: Client,
     /// The names of this SCL.
     pub scl: Scl,

@@ -1,4 +1,4 @@
-//! Passes requests from the binding to the shard's leader, and the answers back.
+//! Forwards requests from the binding to the shard leader and returns the responses.
 
 use super::{
     Contacts, Listings, LiveStreams, Polls, Registrations, UnreachedSubscribers, channel_requests, live,
@@ -22,12 +22,12 @@ use std::{sync::Arc, time::Duration};
 use tokio::time;
 use tracing::{debug, error};
 
-/// Passes requests to the cluster. The client handles retries, changes of leader and the limit of requests in flight.
+/// Forwards requests to the cluster. The client handles retries, leader changes and the limit on requests in flight.
 #[derive(Clone)]
 pub struct Forwarder {
-    /// The client of the nodes.
+    /// The cluster client.
     pub client: Client,
-    /// Time limit for a request as a whole.
+    /// Overall timeout for a request.
     pub timeout: Duration,
     /// The edge's limits and credentials.
     pub guard: Arc<Guard>,
@@ -39,13 +39,13 @@ pub struct Forwarder {
     pub live: LiveStreams,
     /// The edge's metrics.
     pub metrics: Arc<Metrics>,
-    /// `None` if there are no listeners for mId.
+    /// `None` if there are no mId listeners.
     pub registrations: Option<Arc<Registrations>>,
     /// True if an SCL may register only a `link` of its own.
     pub own_links: bool,
-    /// Refuses contacts that can never be called.
+    /// Rejects contacts that can never be called.
     pub contacts: Contacts,
-    /// Hears of each subscriber that sends a request.
+    /// Subscribers that could not be reached. Every request is reported here.
     pub unreached: Arc<UnreachedSubscribers>,
     /// The setting `text_content`.
     pub text_content: bool,
@@ -71,9 +71,9 @@ impl Handler for Forwarder {
             self.metrics.count_unanswered(&failure);
             match &failure {
                 RequestError::Refused(_) | RequestError::Answer(_) => {
-                    error!(?method, %failure, "a node did not understand a request, or its answer was not understood");
+                    error!(?method, %failure, "a node could not decode a request, or the edge could not decode its response");
                 }
-                _ => debug!(?method, %failure, "no answer from the cluster"),
+                _ => debug!(?method, %failure, "no response from the cluster"),
             }
             failure.response()
         })
@@ -140,7 +140,7 @@ impl Forwarder {
         }
         let is_mid = request.reference_point == ReferencePoint::Mid;
         if let Some(registrations) = self.registrations.as_ref().filter(|_| is_mid) {
-            // Boxed, like the polls below, so that other requests do not carry the size of this future.
+            // Boxed, like the polls below, so that this large future does not inflate the future of other requests.
             return Box::pin(self.answer_over_mid(registrations, request, peer)).await;
         }
         match self.check_own_link(&request, peer) {
@@ -149,7 +149,7 @@ impl Forwarder {
         }
     }
 
-    /// Answers an SCL's request. Registrations are checked first, and audited if they are refused.
+    /// Handles an SCL's request. Registrations are checked first, and audited if they are rejected.
     async fn answer_over_mid(
         &self,
         registrations: &Registrations,
@@ -188,7 +188,7 @@ impl Forwarder {
         answer
     }
 
-    /// Refuses a contact that can never be called: the subscriber would wait for notifies in vain.
+    /// Rejects a contact that can never be called: the subscriber would wait for notifications forever.
     fn check_contacts(&self, request: &RequestPrimitive) -> Result<(), Refusal> {
         let subscription_contact = match &request.body {
             Body::Representation(body)
@@ -208,7 +208,7 @@ impl Forwarder {
         Ok(())
     }
 
-    /// Refuses the registration of an SCL whose `link` may belong to another one.
+    /// Rejects the registration of an SCL whose `link` may belong to another SCL.
     fn check_own_link(&self, request: &RequestPrimitive, peer: &Peer) -> Result<(), Refusal> {
         if self.own_links && is_registration(request) { check_link(request, peer) } else { Ok(()) }
     }
@@ -217,13 +217,13 @@ impl Forwarder {
         let is_read = request.method == Method::Retrieve;
         match channel::polled_at(&request.target).filter(|_| is_read) {
             Some(channel) => Box::pin(self.polls.poll(&self.client, channel, request)).await,
-            // An answer that is stored for later must be complete.
+            // A response that is stored for later must be complete.
             None if is_read && request.correlation.is_none() => self.retrieve(request).await,
             None => self.handle(request).await.into(),
         }
     }
 
-    /// Answers a RETRIEVE, which may have more than one page of members.
+    /// Handles a RETRIEVE, which may return more than one page of members.
     async fn retrieve(&self, mut request: RequestPrimitive) -> Exchange {
         request.listing = Listing::First;
         let response = self.handle(request.clone()).await;
@@ -238,36 +238,36 @@ impl Forwarder {
     }
 }
 
-/// Returns the refusal of a request whose address leads to nobody here.
+/// Returns the error for a request whose address matches no known SCL.
 fn unknown_address(uri: &str) -> Refusal {
     let why = match Uri::parse(uri) {
         Some(Uri { authority, .. }) => format!(
-            "no registered SCL has this address: {authority}; if it leads to this SCL, its setting `authorities` lacks it"
+            "no registered SCL has this address: {authority}; if the address refers to this SCL, add it to the `authorities` setting"
         ),
         None => format!("no registered SCL has this address: {uri}"),
     };
     Refusal::new(StatusCode::NotFound, why)
 }
 
-/// Returns the container to which a value or a container is posted, which is a mistake of the first hour.
+/// Returns the container if a value or a container is posted directly to it, a common beginner's mistake.
 fn container_posted_to(request: &RequestPrimitive) -> Option<Path> {
     let is_post = matches!(request.method, Method::Create | Method::Execute);
     let [.., collection, _] = request.target.segments() else { return None };
     (is_post && collection == "containers").then(|| request.target.clone())
 }
 
-/// Returns an answer that says where values go, if a container refused one.
+/// Adds a hint about where to post values to the response, if a container rejected one.
 fn with_place_of_values(container: &Path, answer: ResponsePrimitive) -> ResponsePrimitive {
     match answer.status {
         StatusCode::MethodNotAllowed => {
-            let info = format!("{}; values go to ...{container}/contentInstances", answer.info);
+            let info = format!("{}; post values to ...{container}/contentInstances", answer.info);
             ResponsePrimitive { info, ..answer }
         }
         _ => answer,
     }
 }
 
-/// Returns an answer that calls the name of a new resource as its representation does. The tree calls every name `id`.
+/// Rewrites a name conflict to use the representation's naming attribute. The tree calls every name `id`.
 fn with_name_of(attribute: &str, answer: ResponsePrimitive) -> ResponsePrimitive {
     match answer.info.strip_prefix("id: ") {
         Some(why) if answer.status == StatusCode::Conflict => {
@@ -283,7 +283,7 @@ mod tests {
     use banyan_model::Entity;
 
     #[test]
-    fn a_value_for_a_container_is_refused_with_the_place_of_values() {
+    fn a_value_posted_to_a_container_is_rejected_with_a_hint_at_the_right_path() {
         for (target, place) in [
             ("/applications/meter/containers/power", true),
             ("/applications/meter/containers", false),
@@ -296,11 +296,11 @@ mod tests {
         let container = Path::parse("/containers/power").expect("a path");
         let refusal = ResponsePrimitive::from(Refusal::new(StatusCode::MethodNotAllowed, "no"));
         let answer = with_place_of_values(&container, refusal);
-        assert_eq!(answer.info, "no; values go to .../containers/power/contentInstances");
+        assert_eq!(answer.info, "no; post values to .../containers/power/contentInstances");
     }
 
     #[test]
-    fn an_unknown_address_is_named_with_the_setting_that_may_lack_it() {
+    fn the_error_for_an_unknown_address_names_it_and_the_authorities_setting() {
         let refusal = unknown_address("http://192.0.2.1:8080/m2m/applications");
         assert!(refusal.info.contains("address: 192.0.2.1:8080;"), "{}", refusal.info);
         assert!(refusal.info.contains("`authorities`"), "{}", refusal.info);

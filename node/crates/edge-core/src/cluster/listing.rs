@@ -1,9 +1,10 @@
-//! Long listings: the leader is asked for a page when the connection has taken the previous one (docs/decisions/0019).
+//! Long listings: the edge requests a page from the leader once the connection has consumed the previous one
+//! (docs/decisions/0019).
 //!
-//! Each page is a RETRIEVE of its own that the current leader authorises again. Between two pages only the name at
-//! which the next one begins is kept, here at the edge. If a page fails, the connection is closed.
+//! Each page is a separate RETRIEVE that the current leader authorizes again. The only state between two pages is the
+//! name at which the next one starts, and the edge stores it. If a page fails, the connection is closed.
 //!
-//! Invariant: a listing counts towards the limit until its last page was taken or its connection is gone.
+//! Invariant: a listing counts toward the limit until its last page is consumed or its connection closes.
 
 use banyan_client::Client;
 use banyan_http::handler::{ListingError, Page, Pages};
@@ -20,7 +21,7 @@ use tracing::warn;
 /// The long listings of this edge.
 #[derive(Clone)]
 pub struct Listings {
-    /// Time limit for a page.
+    /// Timeout for a page.
     timeout: Duration,
 }
 
@@ -60,7 +61,7 @@ impl OpenListing {
         match self.page(place).await {
             Ok(page) => Ok(Some((page, self))),
             Err(why) => {
-                warn!(target = %self.request.target, why, "a listing broke off");
+                warn!(target = %self.request.target, why, "listing aborted");
                 Err(ListingError(why))
             }
         }
@@ -77,7 +78,7 @@ impl OpenListing {
                 self.next = answer.next;
                 Ok(Page { list: name, entries })
             }
-            (StatusCode::Ok, _) => Err(format!("the answer is no page of {}", place.list)),
+            (StatusCode::Ok, _) => Err(format!("the node's response is not a page of {}", place.list)),
             (status, _) => Err(format!("{status:?} {}", answer.info)),
         }
     }

@@ -1,8 +1,9 @@
 //! Live streams: the new instances of a container, for clients that wait for them (docs/decisions/0071).
 //!
-//! A stream costs no requests while nothing arrives. It reads on when the connection has taken the instance before, so a slow
-//! client holds one window of HTTP/2 and nothing else. What it has sent is known by the id of the last event, from which any
-//! edge goes on: ids ascend in the order of arrival, also in a container that was deleted and made again.
+//! An idle stream costs no requests. A stream reads the next instance only after the connection has consumed the
+//! previous one, so a slow client holds one HTTP/2 window and nothing else. The id of the last event records the
+//! progress, and any edge can resume from it: ids ascend in arrival order, even if the container was deleted and
+//! recreated.
 
 use super::{Forwarder, text_content};
 use crate::metrics::GaugeGuard;
@@ -29,9 +30,9 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
-/// Time for which a client waits for the container's leader before its stream begins all the same.
+/// How long a client waits for the container's leader before its stream starts without one.
 const LEADER_WITHIN: Duration = Duration::from_secs(2);
-/// Pause before a container is observed again.
+/// Delay before a watch on the container is reopened.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// The live streams of this edge.
@@ -49,24 +50,24 @@ struct Watch {
     names: Vec<String>,
     /// `None` while the container has no leader.
     observer: Option<Observer>,
-    /// Where the next observer begins.
+    /// Start position of the next watch.
     beginning: Position,
-    /// The last instance that the client has. `None`: it may get any.
+    /// The last instance that the client has received. With `None`, no instance is skipped.
     last: Option<EventId>,
-    /// Said first, so that a client whose connection breaks before the first event misses nothing.
+    /// Sent first, so that a client whose connection breaks before the first instance misses nothing.
     first: Option<LiveEvent>,
     _permit: FairPermit,
     _open: GaugeGuard<Gauge>,
 }
 
 impl LiveStreams {
-    /// Creates the state of streams, which end at `stop`. `open` has their number.
+    /// Creates the shared state of the streams, which close when `stop` is cancelled. `open` counts them.
     pub fn new(stop: CancellationToken, open: Gauge) -> LiveStreams {
         LiveStreams { stop, open }
     }
 }
 
-/// Opens a stream. An error is the answer that the same request gets without one.
+/// Opens a stream. An error is the response that the same request would get without streaming.
 pub(super) async fn watch(
     forwarder: &Forwarder,
     request: RequestPrimitive,
@@ -100,7 +101,7 @@ pub(super) async fn watch(
     match watch.observe(LEADER_WITHIN).await {
         // The node has reached `request.observers_max`, and waiting would look like a container without new values.
         Err(full @ RequestError::Busy { .. }) => {
-            let info = "too many watches at the container's node (request.observers_max)".to_owned();
+            let info = "too many watches on the container's node (request.observers_max)".to_owned();
             return Err(ResponsePrimitive { info, ..full.response() });
         }
         opened => watch.wait_or_fail(opened)?,
@@ -128,7 +129,7 @@ async fn newest(
             return Ok(Some(EventId { creation_time: arrival, ..id }));
         }
     }
-    // The container is empty, or the client gets the answer that it gets without a stream.
+    // Either the container is empty, or the client gets the same response as without streaming.
     let mut ordinary = request.clone();
     if request.target.name() == Some(READINGS) {
         let query = ReadingsQuery { instances_max: 1, ..ReadingsQuery::default() };
@@ -142,7 +143,7 @@ async fn newest(
 }
 
 impl Watch {
-    /// Opens an observer, if the container has a leader within this time.
+    /// Opens a watch, if the container has a leader within the given time.
     async fn observe(&mut self, patience: Duration) -> Result<(), RequestError> {
         let observation = Observation {
             scope: self.container.clone(),
@@ -153,15 +154,15 @@ impl Watch {
         Ok(())
     }
 
-    /// Returns the response for a failure to open an observer, unless a later attempt may succeed.
+    /// Returns the response for a failure to open a watch, unless a retry may succeed.
     #[allow(clippy::result_large_err, reason = "the response is passed on by value")]
     fn wait_or_fail(&self, opened: Result<(), RequestError>) -> Result<(), ResponsePrimitive> {
         match opened {
             Ok(()) => {}
             Err(failure) if failure.retry_after().is_some() => {
-                debug!(container = %self.container, %failure, "a live stream waits");
+                debug!(container = %self.container, %failure, "failed to open the watch for a live stream; retrying");
             }
-            // Clients that know older releases ask again and again instead.
+            // Clients that support older releases fall back to polling.
             Err(RequestError::Refused(why)) => {
                 let status = ResponsePrimitive::status(StatusCode::NotAcceptable);
                 return Err(ResponsePrimitive { info: why, ..status });
@@ -195,9 +196,9 @@ impl Watch {
                         return Ok(event);
                     }
                 }
-                // An instance of a container in this one.
+                // An instance of a nested container.
                 Ok(News::Arrival(_) | News::Position) => {}
-                // If it can be read after all, the stream goes on where it was.
+                // If the container turns out to be readable, the stream resumes from its last position.
                 Ok(News::Unreadable) => {
                     newest(&self.forwarder, &self.request).await.map_err(refused)?;
                     self.observer = None;
@@ -206,14 +207,14 @@ impl Watch {
                     }
                 }
                 Err(failure) => {
-                    debug!(container = %self.container, %failure, "a live stream broke off");
+                    debug!(container = %self.container, %failure, "live stream aborted");
                     return Err(LiveEnd::Broken(failure.to_string()));
                 }
             }
         }
     }
 
-    /// Returns the event for an instance; `None` if the client has it.
+    /// Returns the event for an instance; `None` if the client already has it.
     fn event(&mut self, instance: MeasuredInstance) -> Option<LiveEvent> {
         let id = EventId { creation_time: instance.creation_time, sequence: instance.sequence };
         let last = self.last.replace(id).unwrap_or(EventId::START);
@@ -221,13 +222,13 @@ impl Watch {
             self.last = Some(last);
             return None;
         }
-        // A container that was made again counts from 1.
+        // A recreated container restarts at sequence number 1.
         let is_known = last.sequence > 0 && id.sequence > last.sequence;
         let missed = if is_known { id.sequence - last.sequence - 1 } else { 0 };
         Some(LiveEvent { id, missed, content: self.content(instance) })
     }
 
-    /// Returns what the client has selected of an instance.
+    /// Returns the part of an instance that the client selected.
     fn content(&self, instance: MeasuredInstance) -> Option<LiveContent> {
         let is_instance = self.request.target.name() != Some(READINGS);
         if is_instance && self.names.is_empty() {
@@ -246,7 +247,7 @@ impl Watch {
         }
     }
 
-    /// Returns an instance as a RETRIEVE of it does, without the attributes that nobody waits for.
+    /// Returns an instance as a RETRIEVE would, without the attributes that a stream's client does not need.
     fn representation(&self, instance: MeasuredInstance) -> Representation {
         let MeasuredInstance { id, creation_time, content, .. } = instance;
         let address = self.container.child("contentInstances").child(id.as_str());

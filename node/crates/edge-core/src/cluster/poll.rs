@@ -1,14 +1,15 @@
 //! Long polls: the edge holds the connection, and the leader of the channel's subtree holds the poll
 //! (docs/decisions/0015).
 //!
-//! The edge asks the leader for one stretch at a time until the poll's deadline, so a leader that crashed or changed is
-//! noticed after one stretch at most. A message is confirmed when the connection has taken the whole answer; if the
-//! poller disconnects before, the message stays unconfirmed and the next poll gets it.
+//! The edge polls the leader in short rounds until the poll's deadline, so it detects a leader crash or change within
+//! one round. A message is acknowledged once the connection has consumed the whole response; if the client disconnects
+//! earlier, the message stays unacknowledged and the next poll gets it.
 //!
-//! A poller that has ended its sending side may be gone, or read on like `nc -N`. It gets what comes within [`PATIENCE`];
-//! then its poll ends like one whose time is over, so that a dead poller neither takes a place nor a message for long.
+//! A client that has half-closed its connection may be gone, or may still be reading, like `nc -N`. It gets any message
+//! that arrives within [`PATIENCE`]; then its poll times out, so that a dead client holds neither a permit nor a
+//! message for long.
 //!
-//! Invariant: a poll counts towards the limit from its beginning until its message was confirmed.
+//! Invariant: a poll counts toward the limit from its start until its message is acknowledged.
 
 use crate::{
     config::{SharedConfig, millis},
@@ -26,15 +27,15 @@ use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
-/// Time for which a leader holds a poll at once.
+/// Duration of one round, for which the leader holds a poll.
 const STRETCH: Duration = Duration::from_secs(10);
-/// Time that an answer may take beyond [`STRETCH`].
+/// Time that a response may take beyond [`STRETCH`].
 const SLACK: Duration = Duration::from_secs(2);
-/// Pause before the next question when no leader was available.
+/// Delay before the next round when no leader was available.
 const PAUSE: Duration = Duration::from_millis(200);
-/// Time limit for a confirmation; a failover takes less than two seconds.
+/// Timeout for an acknowledgment; a failover takes less than two seconds.
 const CONFIRM: Duration = Duration::from_secs(5);
-/// Time for which a poll goes on after its client has ended its sending side.
+/// How long a poll continues after its client has half-closed the connection.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 /// The polls of this edge.
@@ -46,7 +47,7 @@ pub struct Polls {
 }
 
 impl Polls {
-    /// Waiting polls end when `stop` is cancelled.
+    /// Creates the poll handler. Pending polls return when `stop` is cancelled.
     pub fn new(config: &SharedConfig, stop: CancellationToken, guard: Arc<Guard>) -> Polls {
         Polls { guard, timeout: millis(config.poll_timeout_ms), stop }
     }
@@ -59,7 +60,7 @@ impl Polls {
         };
         let answer = tokio::select! {
             answer = self.ask(client, &request) => answer,
-            // The poller comes back through another edge.
+            // The client polls again through another edge.
             () = self.stop.cancelled() => (no_message(), None),
             () = sending_ended(PATIENCE) => (no_message(), None),
         };
@@ -73,7 +74,7 @@ impl Polls {
         }
     }
 
-    /// Asks the leader until there is an answer or the poll's time is over.
+    /// Polls the leader until there is a response or the poll times out.
     async fn ask(&self, client: &Client, request: &RequestPrimitive) -> (ResponsePrimitive, Option<u64>) {
         let until = Instant::now() + self.timeout;
         loop {
@@ -83,14 +84,14 @@ impl Polls {
             }
             let asked_at = Instant::now();
             match client.poll(request, hold, asked_at + hold + SLACK).await {
-                // Nothing came during this stretch. The pause prevents a tight loop if it was cut short.
+                // No message arrived in this round. The delay prevents a tight loop if the round was cut short.
                 Ok((response, None)) if response.status == StatusCode::RequestTimeout => {
                     sleep_until((asked_at + PAUSE).min(until)).await;
                 }
                 Ok(answer) => return answer,
                 // There is no leader at the moment.
                 Err(failure) if failure.retry_after().is_some() => {
-                    debug!(%failure, "a poll is asked again");
+                    debug!(%failure, "long poll failed; retrying");
                     sleep_until((Instant::now() + PAUSE).min(until)).await;
                 }
                 Err(failure) => return (failure.response(), None),
@@ -101,15 +102,15 @@ impl Polls {
 
 fn confirm(client: Client, channel: Path, sequence: u64, permit: FairPermit) {
     tokio::spawn(async move {
-        // An unconfirmed message goes to the next poll: better twice than never.
+        // An unacknowledged message goes to the next poll: delivery is at least once.
         if let Err(failure) = client.taken(&channel, sequence, Instant::now() + CONFIRM).await {
-            debug!(%channel, sequence, %failure, "a message was not confirmed");
+            debug!(%channel, sequence, %failure, "failed to acknowledge a channel message");
         }
         drop(permit);
     });
 }
 
 fn no_message() -> ResponsePrimitive {
-    let info = "nothing came; poll again".to_owned();
+    let info = "no message arrived; poll again".to_owned();
     ResponsePrimitive { info, ..ResponsePrimitive::status(StatusCode::RequestTimeout) }
 }

@@ -1,8 +1,8 @@
-//! Readings of a container, from the instances that hold them. The nodes send these in the order of measurement, page by
-//! page; `merge` puts their readings into order, and `selected` makes the lines that the client has asked for.
+//! Extracts a container's readings from its instances. The nodes send the instances in measurement order, page by page;
+//! `merge` sorts their readings, and `selected` produces the lines that the client requested.
 //!
-//! Only readings of instances that overlap are held, a bounded number. The next page is fetched when the connection has taken
-//! the lines of the one before, as with other listings (docs/decisions/0019).
+//! Only a bounded number of readings, from overlapping instances, is buffered. The next page is fetched once the
+//! connection has consumed the lines of the previous one, as with other listings (docs/decisions/0019).
 
 mod merge;
 mod selected;
@@ -28,12 +28,12 @@ use tracing::warn;
 struct Source {
     client: Client,
     request: RequestPrimitive,
-    /// Time limit for a page.
+    /// Timeout for a page.
     timeout: Duration,
     selected: Selected,
 }
 
-/// Answers a RETRIEVE of readings, or returns the answer that is not about them.
+/// Handles a RETRIEVE of readings. Any response that contains no readings is returned as the error.
 pub(super) async fn read(
     forwarder: &Forwarder,
     mut request: RequestPrimitive,
@@ -47,7 +47,7 @@ pub(super) async fn read(
     let mut source =
         Source { client: forwarder.client.clone(), request, timeout: forwarder.timeout, selected };
     let mut first = vec![source.selected.add(page)];
-    // A header names the lines after these, so all of them have to be there before it.
+    // A response header links to the following lines, so all lines must be fetched before it is sent.
     while has_limit && !source.selected.is_complete() {
         let page = source.next_page().await?;
         first.push(source.selected.add(page));
@@ -81,7 +81,7 @@ impl Source {
         match answer.unwrap_or_else(|failure| failure.response()) {
             ResponsePrimitive { body: Body::Readings(page), .. } => Ok(page),
             ResponsePrimitive { status: StatusCode::Ok, .. } => {
-                let info = "the answer is no page of readings".to_owned();
+                let info = "the node's response is not a page of readings".to_owned();
                 Err(ResponsePrimitive { info, ..ResponsePrimitive::status(StatusCode::InternalServerError) })
             }
             answer => Err(answer),

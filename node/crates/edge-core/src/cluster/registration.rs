@@ -19,15 +19,15 @@ use std::sync::Arc;
 /// Requirements for `integrityValResults`. Default: none.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct IvalPolicy {
-    /// Refuses registrations without them.
+    /// Rejects registrations that lack integrity results.
     pub require: bool,
-    /// Maximum difference between `secureTimeStamp` and the present, in milliseconds.
+    /// Maximum difference between `secureTimeStamp` and the current time, in milliseconds.
     pub fresh_ms: Option<i64>,
     /// Mask of the bits in `ivalResults` that must be 0.
     pub mask: u64,
 }
 
-/// Registrations of SCLs over mId: the requirements for them, and their addresses.
+/// SCL registrations over mId: their requirements, and the registered addresses.
 #[derive(Debug)]
 pub struct Registrations {
     pub(crate) policy: IvalPolicy,
@@ -59,7 +59,7 @@ pub(crate) fn check_registration(
     policy: IvalPolicy,
     request: &RequestPrimitive,
 ) -> Result<(), Refusal> {
-    // The tree refuses malformed bodies, with a precise reason.
+    // The tree rejects malformed bodies with a more precise reason.
     let Body::Representation(scl) = &request.body else { return Ok(()) };
     if scl.resource_type != ResourceType::Scl {
         return Ok(());
@@ -72,26 +72,26 @@ pub(crate) fn check_registration(
         _ => false,
     };
     if !is_own {
-        let why = "sclId: not the one of the key that the channel was made with";
+        let why = "sclId: does not match the SCL whose key secures this connection";
         return Err(Refusal::new(StatusCode::PermissionDenied, why));
     }
     integrity(policy, scl, now())
 }
 
-/// Checks that the `link` an SCL registers is its own: by its name, its network address or its certificate.
+/// Checks that the `link` that an SCL registers is its own, based on its name, network address or certificate.
 ///
 /// # Errors
 /// `Forbidden` if it may belong to another SCL.
 pub(crate) fn check_link(request: &RequestPrimitive, peer: &Peer) -> Result<(), Refusal> {
     let Body::Representation(scl) = &request.body else { return Ok(()) };
     let (Some(id), Some(link)) = (scl.text("sclId"), scl.text("link")) else { return Ok(()) };
-    // An unreadable certificate proves no name.
+    // An unparsable certificate certifies no names.
     let certified_names =
         peer.certificates.first().map(|leaf| certificate::dns_names(leaf).unwrap_or_default());
     if validate::link_is_own(id, link, peer.address.ip(), &certified_names.unwrap_or_default()) {
         Ok(())
     } else {
-        let why = "link: its host is neither the sclId, nor the address that the SCL comes from, nor a name of its certificate";
+        let why = "link: the host must be the sclId, the SCL's source address, or a name in its certificate";
         Err(Refusal::new(StatusCode::Forbidden, why))
     }
 }
@@ -105,12 +105,12 @@ fn integrity(policy: IvalPolicy, scl: &Representation, now: Timestamp) -> Result
     if let Some(fresh_ms) = policy.fresh_ms {
         match results.get("secureTimeStamp") {
             Some(Value::Datetime(at)) if at.0.abs_diff(now.0) <= fresh_ms.unsigned_abs() => {}
-            _ => return refuse("secureTimeStamp is not of now"),
+            _ => return refuse("secureTimeStamp is missing or too far from the current time"),
         }
     }
     match long(results, "ivalResults") {
         Some(results) if results & policy.mask == 0 => Ok(()),
-        _ => refuse("ivalResults has what this provider does not allow"),
+        _ => refuse("ivalResults is missing or has bits set that this provider does not allow"),
     }
 }
 
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn integrity_is_what_the_operator_demands() {
+    fn integrity_results_are_checked_against_the_policy() {
         let required = IvalPolicy { require: true, ..IvalPolicy::default() };
         let fresh = IvalPolicy { fresh_ms: Some(1_000), ..required };
         let masked = IvalPolicy { mask: 0b100, ..required };
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_that_may_be_anothers_is_refused() {
+    fn a_link_that_may_belong_to_another_scl_is_rejected() {
         let peer = Peer {
             address: ([10, 0, 0, 7], 4_000).into(),
             certificates: Vec::new(),

@@ -1,4 +1,4 @@
-//! Routes to the resources of other SCLs, from the cluster.
+//! Looks up routes to the resources of other SCLs in the cluster.
 
 use banyan_client::Client;
 use banyan_http::Hop;
@@ -7,8 +7,8 @@ use banyan_proto::v1::Routed;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Returns the next hop for `uri`: an absolute URI without a query, or a path that begins with the id of an SCL.
-/// With it come the URIs at the other points of contact. `Ok(None)` if it belongs to no registered SCL.
+/// Returns the next hop for `uri`, and the URIs at the other points of contact. `uri` is an absolute URI without a
+/// query, or a path that starts with an SCL's id. Returns `Ok(None)` if it belongs to no registered SCL.
 pub(crate) async fn hop(
     client: &Client,
     uri: &str,
@@ -19,7 +19,7 @@ pub(crate) async fn hop(
             Ok(Some((Hop { uri, host: Some(host), channel: channel.map(Into::into) }, other_uris)))
         }
         Ok(Some(_)) => {
-            Err(Refusal::new(StatusCode::ServiceUnavailable, "no point of contact of the SCL is online"))
+            Err(Refusal::new(StatusCode::ServiceUnavailable, "none of the SCL's points of contact is online"))
         }
         Ok(None) => Ok(None),
         Err(failure) => {
@@ -29,8 +29,8 @@ pub(crate) async fn hop(
     }
 }
 
-/// Returns false if it is certain that no registered SCL has the address of `uri`. A gateway leaves such requests to its
-/// NSCL, which is no claim.
+/// Returns false only if no registered SCL has the address of `uri`. A gateway's default route to its NSCL does not
+/// count as a match.
 pub(crate) async fn is_claimed(client: &Client, uri: &str, limit: Duration) -> bool {
     match client.route(uri, Instant::now() + limit).await {
         Ok(route) => route.is_some_and(|route| route.matched > MATCHED_BY_WAY_OF),

@@ -1,7 +1,7 @@
 //! The setting `text_content`: UTF-8 content of a text type is shown as `textContent`, however it was sent.
 //!
-//! Content sent as `text/plain` is stored as octets, and shown as `binaryContent` without this setting. A `textContent`
-//! is XML text, so the codec falls back to octets if the content has control characters.
+//! Content sent as `text/plain` is stored as bytes, and shown as `binaryContent` without this setting. A `textContent`
+//! is XML text, so the codec falls back to binary if the content has control characters.
 
 use banyan_codec::{Edition, Expect, Format, Limits, Style, decode, encode_body};
 use banyan_model::{
@@ -25,7 +25,7 @@ pub(crate) fn show_in(representation: &mut Representation) -> bool {
     show_all(&mut representation.attributes)
 }
 
-/// Shows all text content in a document as text. What cannot be read stays as it is.
+/// Shows all text content in a document as text. A document that cannot be decoded is left unchanged.
 pub(crate) fn show_document(edition: Edition, media: &str, document: &mut Bytes) {
     let Some(format) = Format::from_media_type(media) else { return };
     let mut body = decode(format, document, &Limits::default(), Expect::Any);
@@ -86,7 +86,7 @@ mod tests {
             };
             let mut instance = Representation::new(ResourceType::ContentInstance);
             instance.set("content", Value::Content(content));
-            // In the form that a listing has.
+            // Nested as in a listing.
             let mut body =
                 Body::Attribute { name: String::new(), value: Value::Resource(Box::new(instance)) };
             show(&mut body);

@@ -1,9 +1,9 @@
 //! Cache of the cluster's bearer tokens at this edge.
 //!
-//! The edge looks a token up by its SHA-256. It caches a known token for a minute and an unknown one for five seconds;
-//! simultaneous requests with the same token wait for one look-up. Revoked tokens (`closures`) are removed at once, and
-//! an answer that was under way then is not cached. If the edge cannot reach the cluster, a revoked token ends with its
-//! minute. The two caches are bounded and separate, so that invented tokens do not displace real ones.
+//! The edge looks up a token by its SHA-256. It caches a known token for a minute and an unknown one for five seconds;
+//! concurrent requests with the same token share one lookup. Revoked tokens (`closures`) are evicted immediately, and a
+//! response that was in flight at that time is not cached. If the edge cannot reach the cluster, a revoked token works
+//! until its cache entry expires. The two caches are bounded and separate, so that bogus tokens do not evict real ones.
 
 use banyan_client::{
     Client, RequestError,
@@ -26,10 +26,10 @@ const KNOWN_FOR: Duration = Duration::from_secs(60);
 const UNKNOWN_FOR: Duration = Duration::from_secs(5);
 const REMEMBERED_MAX: usize = 8_192;
 const LOOKUPS_MAX: usize = 1_024;
-/// Time limit for a look-up: a request without an identity is not worth its whole time.
+/// Timeout for a lookup: an unauthenticated request does not get the full request timeout.
 const LOOK_UP_MAX: Duration = Duration::from_secs(2);
 
-/// Result of a look-up; `Err` if it failed.
+/// Result of a lookup; `Err` if it failed.
 type LookUpResult = Result<Option<Token>, ()>;
 
 /// A token that is neither expired nor revoked.
@@ -39,7 +39,7 @@ pub(crate) struct ValidToken {
     pub(crate) expires: Option<Timestamp>,
 }
 
-/// Cached tokens, see the module.
+/// The token cache; see the module documentation.
 pub(crate) struct Tokens {
     client: Client,
     timeout: Duration,
@@ -74,17 +74,17 @@ impl Tokens {
                 return Ok(None);
             }
             if memory.lookups.len() >= LOOKUPS_MAX && !memory.lookups.contains_key(&digest) {
-                return Err(unavailable("Authorization: too many tokens are looked up at once"));
+                return Err(unavailable("Authorization: too many concurrent token lookups; retry later"));
             }
             Arc::clone(memory.lookups.entry(digest).or_default())
         };
         let question = Question { tokens: self, digest, cell };
         let token = self.ask(digest, &question.cell).await;
-        let token = token.map_err(|()| unavailable("Authorization: the token cannot be looked up now"))?;
+        let token = token.map_err(|()| unavailable("Authorization: failed to look up the token; retry later"))?;
         Ok(question.finish(token))
     }
 
-    /// Removes revoked tokens; all of them if it is not known which were revoked.
+    /// Evicts revoked tokens, or all tokens if the revoked ones are unknown.
     pub(crate) fn forget(&self, closures: &Closures) {
         let mut memory = self.memory.lock();
         if closures.everything {
@@ -104,11 +104,11 @@ impl Tokens {
         }
     }
 
-    /// Returns the entity of a token as the tree writes it.
+    /// Returns a token's entity in the tree's normalized form.
     fn entity(&self, token: &Token) -> Entity {
         match &*self.client.map().borrow() {
             Some(map) => map.scl.normalise(&token.entity),
-            // Requests come only after the map.
+            // Requests are accepted only after the shard map has arrived.
             None => Entity(token.entity.clone()),
         }
     }
@@ -119,12 +119,12 @@ impl Tokens {
             let answer = self.client.resolve_token(digest, deadline).await;
             answer.map_err(|failure| match failure {
                 RequestError::Refused(_) | RequestError::Answer(_) => {
-                    warn!(%failure, "a token was not looked up")
+                    warn!(%failure, "token lookup failed")
                 }
-                _ => debug!(%failure, "a token was not looked up"),
+                _ => debug!(%failure, "token lookup failed"),
             })
         });
-        // A request does not wait longer for another's look-up than for its own.
+        // A request waits no longer for another request's lookup than it would for its own.
         match tokio::time::timeout_at(deadline, lookup).await {
             Ok(result) => result.clone(),
             Err(_) => Err(()),
@@ -138,7 +138,7 @@ impl TokenLookup for Tokens {
     }
 }
 
-/// A request that waits for a look-up; the last one removes the look-up, however it ended.
+/// A request that waits for a lookup. The last waiter removes the lookup, whatever its outcome.
 struct Question<'a> {
     tokens: &'a Tokens,
     digest: Digest,
@@ -150,7 +150,7 @@ impl Question<'_> {
         memory.lookups.get(&self.digest).is_some_and(|cell| Arc::ptr_eq(cell, &self.cell))
     }
 
-    /// Caches the answer, unless the token was removed meanwhile.
+    /// Caches the result, unless the token was evicted in the meantime.
     fn finish(&self, token: Option<Token>) -> Option<ValidToken> {
         let time_left = token.as_ref().map(|token| time_left(token, clock::since_1970()));
         let valid = token
@@ -176,7 +176,7 @@ impl Drop for Question<'_> {
     fn drop(&mut self) {
         let mut memory = self.tokens.memory.lock();
         let is_failed = matches!(self.cell.get(), Some(Err(())));
-        // One reference is the map's, the other this one: no other request waits.
+        // The map holds one reference and this waiter the other, so no other request is waiting.
         let is_last = Arc::strong_count(&self.cell) <= 2;
         if self.is_current(&memory) && (is_failed || is_last) {
             memory.lookups.remove(&self.digest);
@@ -184,7 +184,7 @@ impl Drop for Question<'_> {
     }
 }
 
-/// Returns the remaining lifetime of a token; `now` is the time since 1970.
+/// Returns the remaining lifetime of a token; `now` is the time since the Unix epoch.
 fn time_left(token: &Token, now: Duration) -> Duration {
     let Some(expires) = token.expires else { return KNOWN_FOR };
     Duration::from_millis(u64::try_from(expires.0).unwrap_or(0)).saturating_sub(now)
@@ -215,7 +215,7 @@ impl<T> ExpiringCache<T> {
         self.order.push_back((digest, number));
         while self.order.len() > REMEMBERED_MAX {
             let Some((oldest, number)) = self.order.pop_front() else { return };
-            // An entry that was renewed has a later place in the order.
+            // A renewed entry appears again later in the queue.
             if self.values.get(&oldest).is_some_and(|(.., last)| *last == number) {
                 self.values.remove(&oldest);
             }
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn a_memory_is_bounded_and_forgets_what_it_learned_first() {
+    fn the_cache_is_bounded_and_evicts_the_oldest_entry() {
         let now = Instant::now();
         let mut memory = ExpiringCache::default();
         let until = now + UNKNOWN_FOR;
@@ -254,7 +254,7 @@ mod tests {
         memory.insert(digest(0), 0, until);
         memory.insert(digest(REMEMBERED_MAX), 7, until);
         assert!(memory.values.len() <= REMEMBERED_MAX && memory.order.len() <= REMEMBERED_MAX);
-        assert_eq!(memory.get(&digest(0), now), Some(&0), "it was learned again");
+        assert_eq!(memory.get(&digest(0), now), Some(&0), "the entry was renewed");
         assert_eq!(memory.get(&digest(1), now), None);
         assert_eq!(memory.get(&digest(REMEMBERED_MAX), now), Some(&7));
         assert_eq!(memory.get(&digest(REMEMBERED_MAX), until), None);

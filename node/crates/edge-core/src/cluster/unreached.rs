@@ -1,6 +1,6 @@
-//! Subscribers that could not be notified from here. A request of one of them shows that it is back, and the nodes that owe
-//! it notifies try at once instead of after their pause. A notify that it takes shows that only for the same server: its
-//! other contacts may be gone.
+//! Subscribers that this edge failed to notify. A request from such a subscriber shows that it is back, so the nodes
+//! with pending notifications for it retry immediately instead of after their backoff. A successful delivery shows this
+//! only for the same server: the subscriber's other contacts may be gone.
 
 use banyan_model::Uri;
 use banyan_proto::v1::{EdgeToNode, edge_to_node::What};
@@ -11,21 +11,21 @@ use std::{
 };
 use tokio::sync::mpsc;
 
-/// More subscribers than this are not remembered: their notifies wait for the node's next try.
+/// Maximum number of tracked subscribers. Notifications for any others wait for the node's next retry.
 const SUBSCRIBERS_MAX: usize = 10_000;
 
-/// Maximum number of servers that are remembered for one subscriber.
+/// Maximum number of servers tracked for one subscriber.
 const SERVERS_MAX: usize = 16;
 
-/// The streams of the nodes that owe notifies, by subscriber.
+/// The streams of the nodes with pending notifications, by subscriber.
 #[derive(Debug, Default)]
 pub struct UnreachedSubscribers {
     nodes: Mutex<HashMap<String, Vec<OwingNode>>>,
-    /// Read with each request, mostly 0.
+    /// Read on every request, and usually 0.
     count: AtomicUsize,
 }
 
-/// A node that owes notifies, and the server that did not take one.
+/// A node with pending notifications, and the server to which a delivery failed.
 #[derive(Debug)]
 struct OwingNode {
     server: String,
@@ -33,7 +33,7 @@ struct OwingNode {
 }
 
 impl UnreachedSubscribers {
-    /// A notify that the node at the other end of a stream handed out was not taken.
+    /// Records the failed delivery of a notification that came from the stream `node`.
     pub(crate) fn add(&self, subscriber: &str, contact: &str, node: &mpsc::Sender<EdgeToNode>) {
         let mut nodes = self.nodes.lock();
         if nodes.len() >= SUBSCRIBERS_MAX && !nodes.contains_key(subscriber) {
@@ -53,12 +53,12 @@ impl UnreachedSubscribers {
         self.count.store(nodes.len(), Ordering::Relaxed);
     }
 
-    /// The subscriber sent a request.
+    /// Reports that the subscriber sent a request.
     pub fn report_request(&self, subscriber: &str) {
         self.tell_nodes(subscriber, |_| true);
     }
 
-    /// The subscriber took a notify at this contact.
+    /// Reports that the subscriber accepted a notification at this contact.
     pub(crate) fn report_delivery(&self, subscriber: &str, contact: &str) {
         let server = server(contact);
         self.tell_nodes(subscriber, |node| node.server == server);
@@ -79,7 +79,7 @@ impl UnreachedSubscribers {
             recipients
         };
         for node in recipients {
-            // A stream that is full or has ended says nothing: its node tries again by itself.
+            // If the stream is full or closed, the hint is dropped: the node retries on its own.
             let _ =
                 node.stream.try_send(EdgeToNode { what: Some(What::SubscriberBack(subscriber.to_owned())) });
         }
@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_nodes_that_owe_a_subscriber_notifies_are_told_once_that_it_is_back() {
+    fn nodes_with_pending_notifications_are_informed_once_that_the_subscriber_is_back() {
         let unreached = UnreachedSubscribers::default();
         let (first, mut of_first) = mpsc::channel(4);
         let (second, mut of_second) = mpsc::channel(4);
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_notify_that_was_taken_says_nothing_about_another_server() {
+    fn a_delivery_to_one_server_triggers_no_retry_for_another() {
         let unreached = UnreachedSubscribers::default();
         let (node, mut of_node) = mpsc::channel(4);
         unreached.add("display", "http://gone:1/n", &node);
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn streams_that_ended_leave_room_for_others() {
+    fn closed_streams_free_capacity_for_other_subscribers() {
         let unreached = UnreachedSubscribers::default();
         let (node, of_node) = mpsc::channel(1);
         for number in 0..=SUBSCRIBERS_MAX {

@@ -4,14 +4,14 @@ use banyan_model::uri::is_http_origin;
 use documented::DocumentedFields;
 use serde::{Deserialize, Serialize};
 
-/// End of an entry that stands for all ports of a host.
+/// Suffix of an entry that matches all ports of a host.
 const ANY_PORT: &str = ":*";
 
-/// Settings for requests and MQTT from web pages (CORS).
+/// Settings for HTTP requests and MQTT connections from web pages (CORS).
 #[derive(Clone, Debug, Default, Deserialize, Serialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct Cors {
-    /// Origins of the pages: `https://app.example.com`, `http://localhost:*` for any port, `*` for all. Default: none.
+    /// Allowed origins: `https://app.example.com`, `http://localhost:*` for any port, `*` for all. Default: none.
     pub origins: Vec<String>,
 }
 

@@ -25,9 +25,9 @@ pub struct CredentialEntry {
     pub password: Option<String>,
     #[serde(serialize_with = "settings_sample::hide")]
     pub token: Option<String>,
-    /// SHA-256 of a client's certificate in hexadecimal digits, else the commonName of its subject.
+    /// SHA-256 of the client certificate in hexadecimal, or the commonName of its subject.
     pub certificate: Option<String>,
-    /// Its entity: a URI or a local path.
+    /// The authenticated entity: a URI or a local path.
     pub entity: String,
 }
 
@@ -44,15 +44,15 @@ impl std::fmt::Debug for CredentialEntry {
 #[derive(Clone, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct KeyEntry {
-    /// The name that its owner sends in the handshake.
+    /// The PSK identity that the client sends in the handshake.
     pub identity: String,
     /// The key as text.
     #[serde(serialize_with = "settings_sample::hide")]
     pub key: Option<String>,
-    /// The key in hexadecimal digits.
+    /// The key in hexadecimal.
     #[serde(serialize_with = "settings_sample::hide")]
     pub key_hex: Option<String>,
-    /// Its entity: a URI or a local path.
+    /// The authenticated entity: a URI or a local path.
     pub entity: String,
 }
 
@@ -69,9 +69,9 @@ impl std::fmt::Debug for KeyEntry {
 #[derive(Clone, Debug)]
 pub struct FurtherCredentials {
     pub(super) file: PathBuf,
-    /// Its `[[credentials]]`.
+    /// The file's `[[credentials]]`.
     pub credentials: Vec<CredentialEntry>,
-    /// Its `[[coap.keys]]`.
+    /// The file's `[[coap.keys]]`.
     pub keys: Vec<KeyEntry>,
     stamp: Option<FileStamp>,
 }
@@ -81,7 +81,7 @@ pub struct FurtherCredentials {
 pub(crate) struct FileStamp {
     inode: u64,
     bytes: u64,
-    /// Unlike the modification time, it cannot be preserved by a copy.
+    /// The ctime. Unlike the modification time, it cannot be preserved by a copy.
     changed: (i64, i64),
 }
 
@@ -117,7 +117,7 @@ impl FurtherCredentials {
             keys: Vec<KeyEntry>,
         }
         let file = file.to_owned();
-        // Taken first, so that a file that changes while it is read is read again.
+        // Taken first, so that a change during the read triggers another reload.
         let stamp = FileStamp::of(&file);
         let text = match fs::read_to_string(&file) {
             Ok(text) => text,
@@ -133,7 +133,7 @@ impl FurtherCredentials {
             Ok(CredentialFile { credentials, coap }) => {
                 Ok(FurtherCredentials { file, credentials, keys: coap.keys, stamp })
             }
-            // The parser's message quotes the line, and with it a secret.
+            // The parser's message quotes the line, which may contain a secret.
             Err(error) => {
                 let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
                 Err(ConfigError::Listed { file, line: before.matches('\n').count() + 1 })
@@ -181,7 +181,7 @@ fn incomplete_entry(text: &str) -> Option<String> {
             "key" if !has("key") && !has("key_hex") => "`key` or `key_hex` is missing",
             "credential" if has("user") && !has("password") => "`password` is missing",
             "credential" if has("password") && !has("user") => "`user` is missing",
-            "credential" if kinds != 1 => "it needs exactly one of `user`, `token` and `certificate`",
+            "credential" if kinds != 1 => "exactly one of `user`, `token` and `certificate` is required",
             _ if !has("entity") => "`entity` is missing",
             _ => return None,
         };
@@ -194,7 +194,7 @@ fn incomplete_entry(text: &str) -> Option<String> {
 }
 
 impl SharedConfig {
-    /// Returns these settings with new contents of the separate file, unless they contradict open mode.
+    /// Returns these settings with new contents of the credentials file, unless they conflict with open mode.
     pub(crate) fn with_further(&self, further: FurtherCredentials) -> Result<SharedConfig, ConfigError> {
         let config = SharedConfig { further: Some(further), ..self.clone() };
         config.check_open_mode()?;
@@ -219,7 +219,7 @@ impl SharedConfig {
         config
     }
 
-    /// Returns true if the settings or the separate file have credentials.
+    /// Returns true if the settings or the credentials file list any credentials.
     pub fn lists_credentials(&self) -> bool {
         let further = self.further.as_ref().map_or(&[][..], |further| &further.credentials);
         !self.credentials.is_empty() || !further.is_empty()
@@ -228,19 +228,19 @@ impl SharedConfig {
     /// Rejects credentials in open mode.
     pub fn check_open_mode(&self) -> Result<(), ConfigError> {
         if self.open && self.lists_credentials() {
-            let why = "either [[credentials]] or open = true, not both";
+            let why = "set either [[credentials]] or open = true, not both";
             return Err(ConfigError::Setting { setting: "credentials", why });
         }
         Ok(())
     }
 
-    /// Returns the credentials of the entities of an SCL with these names.
+    /// Returns the credentials, with their entities resolved against this SCL's names.
     pub fn credentials(&self, scl: Scl) -> Result<Credentials, ConfigError> {
         let credentials = self.all_credentials(scl)?.in_plaintext(self.plaintext_credentials);
         Ok(credentials.without(&[NODE_NAME, EDGE_NAME]))
     }
 
-    /// Returns the credentials from the settings and from the separate file; errors there name the file.
+    /// Returns the credentials from the settings and from the credentials file; errors in the latter name the file.
     fn all_credentials(&self, scl: Scl) -> Result<Credentials, ConfigError> {
         let main_credentials = Credentials::new(scl, self.credential_list(&self.credentials)?)?;
         let Some(FurtherCredentials { file, credentials, .. }) = &self.further else {
@@ -267,7 +267,7 @@ impl SharedConfig {
                 (None, None, None, Some(subject)) => {
                     Ok(Credential::Certificate { subject: subject.clone(), entity })
                 }
-                _ => wrong("each has user and password, or token, or certificate, and entity"),
+                _ => wrong("each entry needs `entity` and exactly one of `user` with `password`, `token` or `certificate`"),
             }
         };
         entries.iter().map(read).collect()
@@ -279,7 +279,7 @@ impl SharedConfig {
     }
 }
 
-/// Returns the id of the scl that a credential stands for.
+/// Returns the id of the scl that a credential authenticates.
 fn scl_id(entry: &CredentialEntry, scl: &Scl) -> Option<String> {
     match scl.local_path(&entry.entity)?.segments() {
         [scls, id] if scls == "scls" => Some(id.clone()),

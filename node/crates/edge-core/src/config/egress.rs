@@ -9,16 +9,16 @@ use std::path::PathBuf;
 #[derive(Clone, Debug, Deserialize, Serialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct Egress {
-    /// Limit of simultaneous deliveries for each node. Default 256; 0: this edge delivers nothing.
+    /// Maximum number of concurrent deliveries per node. Default 256; 0 disables deliveries from this edge.
     pub slots: u32,
-    /// Time limit for a contact's answer, even if the node allows more. Default 30,000.
+    /// Maximum timeout for a contact's response, even if the node allows more. Default 30,000.
     pub timeout_max_ms: u64,
-    /// Range of addresses that contacts may have: `any`, `private` (no link-local addresses, at which machines in a cloud
-    /// find their credentials), `routable` (no loopback addresses either) or `public` (no private ranges either).
-    /// Subscribers choose the contacts, so an edge that serves strangers should use one of the last two. Default
-    /// `private`.
+    /// Allowed addresses of contacts: `any`, `private` (excludes link-local addresses, where cloud machines fetch their
+    /// credentials), `routable` (also excludes loopback addresses) or `public` (also excludes private ranges).
+    /// Subscribers choose the contacts, so an edge that serves untrusted clients should use one of the last two.
+    /// Default `private`.
     pub reach: ReachSetting,
-    /// CA certificates for `https` contacts, PEM. Default: none, so that `https` contacts fail.
+    /// CA certificates for `https` contacts, in PEM format. Default: none, so deliveries to `https` contacts fail.
     pub trusted: Option<PathBuf>,
 }
 

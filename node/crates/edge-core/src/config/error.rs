@@ -1,11 +1,11 @@
-//! Faults in the settings of an edge.
+//! Errors in the edge settings.
 
 use banyan_http::identity::CredentialError;
 use banyan_net::tls::TlsError;
 use banyan_program::settings::SettingsError;
 use std::{io, path::PathBuf};
 
-/// Fault in the settings of an edge.
+/// An error in the edge settings.
 #[derive(Debug, thiserror::Error)]
 #[allow(missing_docs)]
 pub enum ConfigError {
@@ -25,7 +25,7 @@ pub enum ConfigError {
     Setting { setting: &'static str, why: &'static str },
     #[error("credentials")]
     Credentials(#[from] CredentialError),
-    #[error("{}, line {line}: not [[credentials]] as in the settings", file.display())]
+    #[error("{}, line {line}: invalid syntax or key; expected [[credentials]] or [[coap.keys]] entries as in the settings", file.display())]
     Listed { file: PathBuf, line: usize },
     #[error("{}", file.display())]
     Further {
@@ -53,7 +53,7 @@ pub enum ConfigError {
 pub struct TopicRulesError {
     /// The topic.
     pub topic: String,
-    /// The fault.
+    /// The reason.
     pub why: &'static str,
 }
 

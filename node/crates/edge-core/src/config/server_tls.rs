@@ -6,17 +6,17 @@ use documented::DocumentedFields;
 use serde::{Deserialize, Serialize};
 use std::{path::PathBuf, sync::Arc};
 
-/// Files of the HTTPS listener, PEM.
+/// Files for the TLS listeners, in PEM format.
 #[derive(Clone, Debug, Deserialize, Serialize, DocumentedFields)]
 #[serde(deny_unknown_fields)]
 pub struct ServerTls {
     /// Certificate of this edge.
     pub certificate: PathBuf,
-    /// Its private key.
+    /// Private key for the certificate.
     pub key: PathBuf,
     /// CA certificates; if set, a client must have a certificate signed by one of them.
     pub client_ca: Option<PathBuf>,
-    /// Revocation lists of the clients' issuers; needs `client_ca`.
+    /// Revocation lists for client certificates; needs `client_ca`.
     pub client_crl: Option<PathBuf>,
     /// Listeners that also accept clients without a certificate, which then need a password or token: any of
     /// `listen_tls`, `mqtt.listen_tls` and `devices.listen_tls`. Needs `client_ca`. Default: none.
@@ -38,7 +38,7 @@ impl ServerTls {
             return Ok(None);
         }
         if self.client_ca.is_none() {
-            return wrong("tls.client_ca must be set, too");
+            return wrong("tls.client_ca must also be set");
         }
         if !listeners
             .iter()
@@ -53,13 +53,13 @@ impl ServerTls {
         )))
     }
 
-    /// Returns the files for clients with certificates; `None` if they need none.
+    /// Returns the files for verifying client certificates; `None` if clients need no certificate.
     pub fn clients(&self) -> Result<Option<tls::ClientFiles>, ConfigError> {
         let revoked = self.client_crl.clone();
         match &self.client_ca {
             Some(roots) => Ok(Some(tls::ClientFiles { roots: roots.clone(), revoked })),
             None if revoked.is_some() => {
-                Err(ConfigError::Setting { setting: "tls.client_crl", why: "tls.client_ca must be set, too" })
+                Err(ConfigError::Setting { setting: "tls.client_crl", why: "tls.client_ca must also be set" })
             }
             None => Ok(None),
         }

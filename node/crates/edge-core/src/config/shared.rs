@@ -12,7 +12,7 @@ pub struct SharedConfig {
     pub listen: Option<SocketAddr>,
     /// Listeners without TLS may use every address of the machine.
     pub plaintext_anywhere: bool,
-    /// Clients need not prove their identity.
+    /// Clients need not authenticate.
     pub open: bool,
     /// The cluster's bearer tokens are accepted.
     pub tokens: bool,

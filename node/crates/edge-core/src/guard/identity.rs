@@ -1,4 +1,4 @@
-//! Identifies clients by the current credentials, and tells whether a credential that was accepted earlier is still valid.
+//! Identifies clients by the current credentials, and checks whether a previously accepted credential is still valid.
 
 use super::{CredentialWatch, Guard, token_watches::TokenWatches};
 use crate::config::{ConfigError, SharedConfig};
@@ -48,7 +48,7 @@ impl Guard {
             return Ok(());
         }
         let Some(identity) = self.identity.get() else {
-            return Err(Refusal::new(StatusCode::ServiceUnavailable, "the cluster is not found yet"));
+            return Err(Refusal::new(StatusCode::ServiceUnavailable, "the edge has not connected to the cluster yet"));
         };
         let is_token_valid = match (credential.token(), &self.tokens) {
             (None, _) => true,

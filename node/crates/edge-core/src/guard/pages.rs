@@ -63,11 +63,11 @@ impl Guard {
         if is_same_origin || is_allowed(&self.config, authority, &origin) {
             return Ok(());
         }
-        Err(Refusal::new(StatusCode::Forbidden, format!("pages of {origin} may not connect (cors.origins)")))
+        Err(Refusal::new(StatusCode::Forbidden, format!("origin {origin} is not allowed; add it to cors.origins")))
     }
 }
 
-/// Returns the Host header. A value that is not text names no host of this server.
+/// Returns the Host header. A value that is not text maps to a name that never matches this server.
 pub(crate) fn host_header(headers: &HeaderMap) -> Option<&str> {
     headers.get(header::HOST).map(|host| host.to_str().unwrap_or("invalid.invalid"))
 }

@@ -1,4 +1,4 @@
-//! Each tenant's share of the things that stay open: live streams, long polls, long listings and watches on nodes.
+//! Per-tenant shares of long-lived operations: live streams, long polls, long listings and watches on nodes.
 //!
 //! The shares belong to tenants because an SCL can act as any number of entities below it.
 
@@ -8,7 +8,7 @@ use banyan_metrics::Counter;
 use banyan_model::{Entity, Path, ResponsePrimitive, StatusCode};
 use banyan_net::{FairPermit, FairPool, tenant};
 
-/// Retry-After for polls and listings, which end soon, in milliseconds.
+/// Retry-After for polls and listings, which are short-lived, in milliseconds.
 const RETRY_SOON_MS: u32 = 1_000;
 /// Retry-After for streams and watches, in milliseconds.
 const RETRY_LATER_MS: u32 = 5_000;
@@ -38,26 +38,26 @@ impl Pools {
 }
 
 impl Guard {
-    /// Takes the permit for a live stream.
+    /// Acquires the permit for a live stream.
     pub(crate) fn take_stream(&self, entity: &Entity) -> Grant {
-        let full = || full(&self.metrics.full.streams, "too many live streams at once", RETRY_LATER_MS);
+        let full = || full(&self.metrics.full.streams, "too many concurrent live streams", RETRY_LATER_MS);
         self.take(&self.pools.streams, entity, 1).ok_or_else(full)
     }
 
-    /// Takes the permit for a long poll.
+    /// Acquires the permit for a long poll.
     pub(crate) fn take_poll(&self, entity: &Entity) -> Grant {
-        let full = || full(&self.metrics.full.polls, "too many polls at once", RETRY_SOON_MS);
+        let full = || full(&self.metrics.full.polls, "too many concurrent long polls", RETRY_SOON_MS);
         self.take(&self.pools.polls, entity, 1).ok_or_else(full)
     }
 
-    /// Takes the permit for a listing with several pages.
+    /// Acquires the permit for a multi-page listing.
     pub(crate) fn take_listing(&self, entity: &Entity) -> Grant {
-        let full = || full(&self.metrics.full.listings, "too many long listings at once", RETRY_SOON_MS);
+        let full = || full(&self.metrics.full.listings, "too many concurrent long listings", RETRY_SOON_MS);
         self.take(&self.pools.listings, entity, 1).ok_or_else(full)
     }
 
-    /// Takes the permit for a subscription's watch on the containers at or below `scope`. A scope that spans subtrees costs
-    /// one unit for each shard.
+    /// Acquires the permit for a subscription's watch on the containers at or below `scope`. A scope that spans
+    /// subtrees costs one unit per shard.
     pub fn take_watch(&self, entity: &Entity, scope: &Path) -> Grant {
         let shards = || self.client.map().borrow().as_ref().map_or(1, |map| map.shards.shards.len());
         let cost = if scope.holds_subtrees() { shards() } else { 1 };

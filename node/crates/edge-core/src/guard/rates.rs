@@ -9,10 +9,10 @@ use banyan_net::RequestRates;
 use std::{net::SocketAddr, time::Duration};
 use tokio::time::sleep;
 
-/// Limit of the backoff with which several clients wait for one bucket.
+/// Maximum backoff when several clients wait for one bucket.
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
-/// The result of counting a request. The error says how long the client has to wait.
+/// The result of counting a request. The error specifies how long the client has to wait.
 type Admission = Result<(), Box<ResponsePrimitive>>;
 
 impl Guard {
@@ -42,7 +42,7 @@ impl Guard {
     }
 }
 
-/// Retries until a request is admitted. Without the backoff, every waiting client would wake up for each free turn.
+/// Retries until a request is admitted. Without the backoff, every waiting client would wake up for each new token.
 async fn wait(count: impl Fn() -> Admission) {
     let mut backoff = Duration::ZERO;
     while let Err(rejection) = count() {

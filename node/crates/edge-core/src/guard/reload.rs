@@ -48,7 +48,7 @@ impl Guard {
             // The file may be long, or on a slow volume.
             match spawn_blocking(move || reloader.check()).await {
                 Ok(checked) => reloader = checked,
-                Err(failure) => return warn!(%failure, "the credentials file is no longer reloaded"),
+                Err(failure) => return warn!(%failure, "the reload task failed; the credentials file is no longer reloaded"),
             }
         }
     }
@@ -63,7 +63,7 @@ impl Guard {
             identity.listed.send_replace(Arc::new(self.listed(&config.without_scls(&removed, scl), scl)?));
         }
         self.reloaded.send_replace(Arc::new(config));
-        info!(entries, "the credentials file was reloaded");
+        info!(entries, "reloaded the credentials file");
         Ok(())
     }
 }
@@ -83,7 +83,7 @@ impl Reloader {
         {
             warn!(
                 error = error as &dyn Error,
-                "the credentials file cannot be reloaded; its previous contents stay in use"
+                "failed to reload the credentials file; its previous contents stay in use"
             );
         }
         self.is_unreadable = is_unreadable;

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 pub const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
 /// Reason for the rejection of a removed device, for operators.
-pub const REMOVED: &str = "it was removed: `banyan ctl device add` accepts it again";
+pub const REMOVED: &str = "the device was removed; run `banyan ctl device add` to accept it again";
 
 /// Cached removal status of devices.
 pub struct Removals {
@@ -35,7 +35,7 @@ impl Removals {
     /// The cluster did not respond.
     pub async fn is_removed(&self, device: &Path) -> Result<bool, RequestError> {
         let [scls, id] = device.segments() else { return Ok(false) };
-        // A gateway has no keys' group.
+        // A gateway has no key group.
         if scls != "scls" || self.client.map().borrow().as_ref().is_some_and(|map| map.keys.is_none()) {
             return Ok(false);
         }

@@ -20,7 +20,7 @@ use tracing::{debug, warn};
 /// Time for which the cluster holds a query for revocations.
 const HOLD: Duration = Duration::from_millis(500);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
-/// Minimum time from one round to the next.
+/// Minimum interval between rounds.
 const ROUND_MIN: Duration = Duration::from_millis(100);
 /// Interval of the queries for removed devices, because no event reports that one is accepted again.
 const RECHECK_EVERY: Duration = Duration::from_secs(5);
@@ -28,12 +28,12 @@ const RECHECK_EVERY: Duration = Duration::from_secs(5);
 const QUERIES_MAX: usize = 1_024;
 const CONCURRENT_MAX: usize = 32;
 
-/// The status of the devices that listed credentials stand for, by sclId.
+/// The status of the devices that have listed credentials, by sclId.
 #[derive(Default)]
 struct ListedDevices {
-    /// Number of the latest revocation that is known; 0 at first.
+    /// Number of the latest known revocation; initially 0.
     last_closure: u64,
-    /// The devices that are or were accepted, by the node whose closure reports their removal.
+    /// The devices that are or were accepted, by the M2M node whose revocation signals their removal.
     by_node: HashMap<M2mNodeId, String>,
     /// The devices whose status must be queried, the most urgent last.
     due: Vec<String>,
@@ -56,11 +56,11 @@ impl Guard {
                 devices.removed.retain(|id| current.contains(id));
                 ids = current;
             }
-            // A gateway has no keys' group.
+            // A gateway has no key group.
             let has_keys = self.client.map().borrow().as_ref().is_some_and(|map| map.keys.is_some());
             if has_keys && !ids.is_empty() {
                 if let Err(failure) = self.update(&mut devices).await {
-                    debug!(%failure, "the status of listed devices is queried again");
+                    debug!(%failure, "failed to query the status of listed devices; retrying");
                 }
                 self.withhold(&devices.removed, &scl);
             }
@@ -117,7 +117,7 @@ impl Guard {
         match self.listed(&config.without_scls(removed, scl), scl) {
             Ok(listed) => drop(identity.listed.send_replace(Arc::new(listed))),
             Err(error) => {
-                warn!(error = &error as &dyn Error, "the credentials of removed devices stay in use")
+                warn!(error = &error as &dyn Error, "failed to disable the credentials of removed devices")
             }
         }
     }

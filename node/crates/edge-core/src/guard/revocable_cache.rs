@@ -1,7 +1,7 @@
-//! Responses of the keys' group, cached until the M2M node that they concern is closed.
+//! Responses from the key group, cached until the M2M node that they concern is revoked.
 //!
-//! A closure costs the same however many entries there are: it only records a number for its node, and entries that were
-//! requested before that number are ignored. This also discards a response that was in flight during the closure.
+//! A revocation takes constant time: it only records a generation for its node, and entries that were requested before
+//! that generation are ignored. This also discards a response that was in flight during the revocation.
 
 use banyan_client::keys::{Closure, Closures};
 use banyan_model::security::{KeyRef, M2mNodeId};
@@ -15,12 +15,12 @@ const ACCEPTED_FOR: Duration = Duration::from_secs(3_600);
 const REJECTED_FOR: Duration = Duration::from_secs(5);
 /// Time after the latest revocation update for which cached acceptances may be used.
 const CURRENT_FOR: Duration = Duration::from_secs(2);
-/// Limit of acceptances, and of closed nodes.
+/// Maximum number of acceptances, and of revoked nodes.
 const ACCEPTED_MAX: NonZeroUsize = NonZeroUsize::new(200_000).expect("more than 0");
-/// Limit of rejections. They are kept apart, so that invented names do not evict real devices.
+/// Maximum number of rejections. They are stored separately, so that bogus names do not evict real devices.
 const REJECTED_MAX: NonZeroUsize = NonZeroUsize::new(16_384).expect("more than 0");
 
-/// Number of closures that a cache had seen when a request was sent.
+/// Number of revocations that a cache had seen when a request was sent.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Generation(u64);
 
@@ -28,10 +28,10 @@ pub struct Generation(u64);
 pub struct RevocableCache<T> {
     accepted: LruCache<String, Acceptance<T>>,
     rejected: LruCache<String, Instant>,
-    /// The generation of each node's latest closure.
+    /// The generation of each node's latest revocation.
     closed: LruCache<M2mNodeId, Generation>,
     generation: Generation,
-    /// Closures up to this generation are no longer known by node.
+    /// Revocations up to this generation are no longer tracked per node.
     oldest_valid: Generation,
     updated_at: Option<Instant>,
 }
@@ -57,7 +57,7 @@ impl<T> Default for RevocableCache<T> {
 }
 
 impl<T: Clone> RevocableCache<T> {
-    /// Returns the cached value, `Some(None)` for a cached rejection, and `None` if the cluster must be asked.
+    /// Returns the cached value, `Some(None)` for a cached rejection, and `None` if the cluster must be queried.
     pub fn get(&mut self, name: &str) -> Option<Option<T>> {
         if self.rejected.get(name).is_some_and(|cached_at| cached_at.elapsed() < REJECTED_FOR) {
             return Some(None);
@@ -90,7 +90,7 @@ impl<T: Clone> RevocableCache<T> {
         }
     }
 
-    /// Invalidates the entries of the closed nodes. `asked_at`: all closures up to this time are known.
+    /// Invalidates the entries of the revoked nodes. All revocations up to `asked_at` are known.
     pub fn apply(&mut self, asked_at: Instant, closures: &Closures) {
         self.updated_at = Some(asked_at);
         if closures.everything {
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_closure_evicts_only_its_device() {
+    fn a_revocation_evicts_only_its_device() {
         let mut cache = filled(3);
         let connection = Closure::Key(KeyRef::Kmc { connection: 1, index: 1 });
         update(&mut cache, vec![Closure::Token([0; 32]), connection, Closure::Node(node(0))], false);
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_response_from_before_a_closure_is_not_used() {
+    fn a_response_from_before_a_revocation_is_not_used() {
         let mut cache = filled(0);
         let before = cache.generation();
         cache.close(node(0));
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_closure_still_counts_after_its_node_is_evicted() {
+    fn a_revocation_still_applies_after_its_node_is_evicted() {
         let mut cache = filled(1);
         (0..=ACCEPTED_MAX.get()).for_each(|number| cache.close(node(number)));
         update(&mut cache, Vec::new(), false);

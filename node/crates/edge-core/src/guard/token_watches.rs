@@ -1,4 +1,4 @@
-//! Notices when a token of the cluster that open connections use expires or is revoked.
+//! Detects when a cluster token that open connections use expires or is revoked.
 //!
 //! Each such token has one task, however many connections use it. The task sleeps until the token expires, and queries the
 //! cluster only if the edge may have missed a revocation. While the cluster is unreachable, a token stays valid until its
@@ -15,9 +15,9 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-/// Limit of tokens that are looked up again concurrently.
+/// Maximum number of concurrent token rechecks.
 const RECHECKS_MAX: usize = 32;
-/// Delay before a failed lookup is repeated.
+/// Delay before a failed lookup is retried.
 const RETRY: Duration = Duration::from_millis(250);
 
 /// The cluster's tokens at this edge.
@@ -41,7 +41,7 @@ impl TokenWatches {
         Arc::new(TokenWatches { cache: Arc::new(cache), watched: Mutex::default(), rechecks })
     }
 
-    /// Returns a value that becomes true when the token ends.
+    /// Returns a value that becomes true when the token expires or is revoked.
     pub(super) fn watch(self: &Arc<Self>, digest: Digest) -> watch::Receiver<bool> {
         let mut watched = self.watched.lock();
         if let Some(token) = watched.get(&digest) {
@@ -55,7 +55,7 @@ impl TokenWatches {
         ended
     }
 
-    /// Follows a token until it ends or nobody watches it.
+    /// Monitors a token until it becomes invalid or has no more watchers.
     async fn follow(self: Arc<Self>, digest: Digest, token: Arc<WatchedToken>) {
         let mut invalid = pin!(self.until_invalid(digest, &token));
         loop {
@@ -110,7 +110,7 @@ impl TokenWatches {
 
 impl Revocable for TokenWatches {
     fn apply<'a>(&'a self, _asked_at: Instant, closures: &'a Closures) -> BoxFuture<'a, ()> {
-        // First, so that no recheck is answered from the cache.
+        // Evict first, so that no recheck is served from the cache.
         self.cache.forget(closures);
         let watched = self.watched.lock();
         for closure in &closures.closed {

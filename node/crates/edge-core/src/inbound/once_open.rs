@@ -7,10 +7,10 @@ use tracing::error;
 pub struct OnceOpen<T>(SetOnce<T>);
 
 impl<T> OnceOpen<T> {
-    /// Provides the value. A second call is a defect, and is logged.
+    /// Provides the value. A second call is a bug, and is logged.
     pub fn open(&self, value: T) {
         if self.0.set(value).is_err() {
-            error!("the door was open already");
+            error!("listener initialized twice");
         }
     }
 

@@ -1,4 +1,4 @@
-//! Requests of the last hour by minute, for operators.
+//! Per-minute request statistics for the last hour, for operators.
 
 use banyan_metrics::{Histogram, time_within};
 use banyan_proto::v1::EdgeMinute;
@@ -13,11 +13,11 @@ const MINUTES: usize = 60;
 pub struct Totals {
     /// All requests.
     pub requests: u64,
-    /// Answered with 4xx.
+    /// Requests with a 4xx response.
     pub refused: u64,
-    /// Answered with 5xx.
+    /// Requests with a 5xx response.
     pub failed: u64,
-    /// Durations by the buckets of their histogram.
+    /// Request counts per duration bucket.
     pub(crate) times: Vec<u64>,
 }
 
@@ -34,14 +34,14 @@ impl Totals {
 #[derive(Debug, Default)]
 pub struct History {
     minutes: VecDeque<EdgeMinute>,
-    /// Time and totals at which the newest minute begins.
+    /// Time and totals at the start of the newest minute.
     begin: (u64, Totals),
     latest: (u64, Totals),
 }
 
 impl History {
-    /// Adds the totals of this moment, in milliseconds since 1970. Requests since the previous totals count for the
-    /// present minute.
+    /// Adds the totals at `now_ms`, in milliseconds since the Unix epoch. Requests since the previous totals count
+    /// toward the current minute.
     pub(crate) fn add(&mut self, now_ms: u64, totals: Totals) {
         let at_ms = now_ms - now_ms % MINUTE_MS;
         if self.minutes.back().is_none_or(|newest| newest.at_ms != at_ms) {
@@ -75,7 +75,7 @@ impl History {
         self.latest = (now_ms, totals);
     }
 
-    /// Returns the minutes in the order of time; the newest one may not have ended yet.
+    /// Returns the minutes in chronological order; the newest one may be incomplete.
     pub(crate) fn minutes(&self) -> Vec<EdgeMinute> {
         self.minutes.iter().copied().collect()
     }

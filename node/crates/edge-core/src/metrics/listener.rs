@@ -1,4 +1,4 @@
-//! Counts the results of handshakes, and the open connections.
+//! Counts handshake results and open connections.
 
 use super::GaugeGuard;
 use banyan_metrics::{Gauge, counters};
@@ -28,7 +28,7 @@ counters! {
     pub(super) struct Handshakes {
         done = "done",
         failed = "failed",
-        /// The peer disconnected, or took too long.
+        /// The peer disconnected or timed out.
         abandoned = "abandoned",
     }
 }

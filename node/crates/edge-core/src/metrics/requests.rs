@@ -1,4 +1,4 @@
-//! Answered requests by reference point, method and status, and their duration.
+//! Completed requests by reference point, method and status, and their duration.
 
 use super::GaugeGuard;
 use banyan_console::Recorder;
@@ -19,18 +19,18 @@ use std::{
     time::Instant,
 };
 
-/// Log target of the lines about requests, for `RUST_LOG`.
+/// Log target of the request log, for `RUST_LOG`.
 const LOG: &str = "requests";
 
-/// Labels come from fixed lists, because peers can send any method, and an SCL that answers a forwarded request any
-/// status.
+/// Labels come from fixed lists, because peers can send any method, and another SCL can return any status for a
+/// forwarded request.
 const METHODS: [&str; 5] = ["GET", "POST", "PUT", "DELETE", "other"];
 const STATUSES: [&str; 25] = [
     "200", "201", "202", "204", "304", "400", "401", "402", "403", "404", "405", "406", "408", "409", "410",
     "412", "413", "415", "429", "500", "501", "502", "503", "504", "other",
 ];
 
-/// Counts of answers at one reference point.
+/// Response counts at one reference point.
 #[derive(Debug)]
 pub(super) struct RequestCounters {
     pub(super) point: &'static str,
@@ -66,28 +66,28 @@ impl RequestCounters {
     }
 }
 
-/// A request in progress. It is counted however it ends, since requests that are given up are the slowest.
+/// A request in progress. It is counted whatever its outcome, since abandoned requests are the slowest.
 struct Exchange<'a> {
     counters: &'a RequestCounters,
     method: usize,
     is_poll: bool,
     start: Instant,
-    /// `None` if the client disconnected before the answer.
+    /// `None` if the client disconnected before the response.
     status: Option<StatusCode>,
     /// `None` if requests are not logged.
     line: Option<Line>,
 }
 
-/// Extension of a response to a request of oneM2M, by which its trace and its log line get the names of both standards.
+/// Response extension for oneM2M requests, so that traces and log lines can show the names of both standards.
 #[derive(Clone, Debug)]
 pub struct OneM2mOutcome {
-    /// The resource that was shown or created.
+    /// The resource that was retrieved or created.
     pub resource: Option<Path>,
     /// The response status code.
     pub code: u16,
 }
 
-/// Further details of a request for its log line.
+/// Additional details of a request for its log line.
 struct Line {
     path: String,
     peer: SocketAddr,
@@ -126,12 +126,12 @@ impl Drop for Exchange<'_> {
             ms = self.start.elapsed().as_millis() as u64,
             %peer,
             trace = trace.map(|trace| format!("{:032x}", trace.id)),
-            "request answered"
+            "request completed"
         );
     }
 }
 
-/// Counts the answers of a service, and passes them to the console's recorder.
+/// Counts a service's responses, and passes them to the console's recorder.
 pub struct CountingService<S> {
     /// The service whose responses are counted.
     pub service: S,
@@ -147,7 +147,7 @@ impl<S: Service> Service for CountingService<S> {
 }
 
 impl<S> CountingService<S> {
-    /// Counts the answer that `respond` gives to a request.
+    /// Calls `respond` with the request, and counts the response.
     pub async fn count<B, F: Future<Output = Response>>(
         &self,
         mut request: Request<B>,
@@ -215,7 +215,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_peer_invents_is_no_label() {
+    fn unknown_methods_and_statuses_are_labeled_other() {
         let counters = RequestCounters::new("mIa");
         for (name, status) in [("GET", 200), ("GET", 200), ("BREW", 503), ("POST", 418), ("PUT", 299)] {
             let name = Method::from_bytes(name.as_bytes()).expect("a method");

@@ -1,6 +1,7 @@
-//! Devices that were refused, for operators who let devices in: `banyan ctl device strangers`.
+//! Rejected devices, for operators who onboard devices: `banyan ctl device strangers`.
 //!
-//! Every device is asked to log in once. One that does not do so has no password, or cannot use it, and nothing else would tell.
+//! Every device is challenged to authenticate once. A device that does not respond has no password or cannot use it,
+//! and nothing else would reveal that.
 
 use banyan_management::common::DeviceId;
 use banyan_program::clock;
@@ -13,29 +14,29 @@ use std::{
 };
 use tracing::warn;
 
-/// Most devices in the list; a further one takes the place of the one that was heard of least lately.
+/// Maximum number of listed devices; a new device replaces the least recently seen one.
 const STRANGERS_MAX: usize = 100;
-/// Most characters of a text that a stranger has sent.
+/// Maximum number of characters kept from text that a rejected device sent.
 const TEXT_MAX: usize = 64;
 
-/// Time in which a device answers a challenge.
+/// Timeout for a device's response to a challenge.
 const LOGIN_WITHIN: Duration = Duration::from_secs(10);
-/// Most devices that are waited for. While more log in at once, further ones are noticed when they come again.
+/// Maximum number of pending challenges. Devices beyond this limit are detected on their next attempt.
 const CHALLENGED_MAX: usize = 2_000;
 
-/// The refused devices, by what they say they are.
+/// The rejected devices, by their claimed identity.
 #[derive(Debug, Default)]
 pub struct Strangers(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
     refused: HashMap<String, RefusedDevice>,
-    /// Devices that were asked to log in, and when that was first.
+    /// Devices with a pending challenge, and the time of the first one.
     challenged: HashMap<String, (RefusedDevice, Instant)>,
 }
 
 impl Strangers {
-    /// Adds a device that was refused. `user`: the one that it logs in with, or the name in its certificate.
+    /// Adds a rejected device. `user` is its user name, or the name in its certificate.
     pub fn add(&self, id: &DeviceId, user: &str, source: SocketAddr, why: &str) {
         let mut state = self.0.lock();
         let key = key(id, source);
@@ -43,7 +44,8 @@ impl Strangers {
         state.refuse(key, stranger(id, user, source, why));
     }
 
-    /// Waits for the login of a device. If it does not come, the device counts as refused. `why`: what is wrong then.
+    /// Records a challenge. If the device does not authenticate in time, it is listed as rejected, with `why` as the
+    /// reason.
     pub fn challenge(&self, id: &DeviceId, user: &str, source: SocketAddr, why: &str) {
         let key = key(id, source);
         let stranger = stranger(id, user, source, why);
@@ -58,7 +60,7 @@ impl Strangers {
         }
     }
 
-    /// Removes a device that has logged in.
+    /// Removes a device that has authenticated.
     pub fn remove(&self, id: &DeviceId, source: SocketAddr) {
         let mut state = self.0.lock();
         if !state.refused.is_empty() || !state.challenged.is_empty() {
@@ -68,7 +70,7 @@ impl Strangers {
         }
     }
 
-    /// Returns the refused devices, with those that have not logged in since they were asked to.
+    /// Returns the rejected devices, including those whose challenge timed out.
     pub fn list(&self) -> Vec<RefusedDevice> {
         self.list_after(LOGIN_WITHIN)
     }
@@ -79,7 +81,7 @@ impl Strangers {
         let silent: Vec<_> = state.challenged.extract_if(|_, challenged| is_silent(challenged)).collect();
         for (key, (stranger, _)) in silent {
             let RefusedDevice { serial_number, user, source, why, .. } = &stranger;
-            warn!(serial_number, user, source, why, "a device was refused");
+            warn!(serial_number, user, source, why, "device rejected");
             state.refuse(key, stranger);
         }
         state.refused.values().cloned().collect()
@@ -109,14 +111,14 @@ fn stranger(id: &DeviceId, user: &str, source: SocketAddr, why: &str) -> Refused
     }
 }
 
-/// Some devices have no serial number.
+/// Returns a device's map key, which includes the source address if the device has no serial number.
 fn key(id: &DeviceId, source: SocketAddr) -> String {
     let serial = printable(&id.serial_number);
     let source = if serial.is_empty() { source.ip().to_string() } else { String::new() };
     format!("{} {serial} {source}", printable(&id.oui))
 }
 
-/// Returns the beginning of a text without characters that a terminal obeys.
+/// Truncates a text and removes control characters, which a terminal would interpret.
 fn printable(text: &str) -> String {
     text.trim().chars().filter(|c| !c.is_control()).take(TEXT_MAX).collect()
 }
@@ -126,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_latest_strangers_are_listed_until_they_log_in() {
+    fn the_latest_rejected_devices_are_listed_until_they_authenticate() {
         let strangers = Strangers::default();
         let source = SocketAddr::from(([192, 0, 2, 1], 7));
         let id = |serial: &str| DeviceId { serial_number: serial.to_owned(), ..DeviceId::default() };
@@ -145,20 +147,20 @@ mod tests {
     }
 
     #[test]
-    fn a_device_that_does_not_log_in_is_listed() {
+    fn a_device_that_does_not_authenticate_is_listed() {
         let strangers = Strangers::default();
         let source = SocketAddr::from(([192, 0, 2, 1], 7));
         let id = |serial: &str| DeviceId { serial_number: serial.to_owned(), ..DeviceId::default() };
         for serial in ["S1", "S2"] {
             strangers.challenge(&id(serial), "", source, "it does not log in");
         }
-        assert_eq!(strangers.list(), [], "they have some time");
+        assert_eq!(strangers.list(), [], "the challenges have not timed out");
         strangers.remove(&id("S2"), source);
         let listed = strangers.list_after(Duration::ZERO);
         assert_eq!((listed.len(), listed[0].serial_number.as_str()), (1, "S1"));
         strangers.challenge(&id("S1"), "", source, "it does not log in");
-        assert_eq!(strangers.list().len(), 1, "it stays");
-        // A device that sends its password wrongly informs without it first, each time.
+        assert_eq!(strangers.list().len(), 1, "the device stays listed");
+        // A device that uses the wrong authentication scheme first sends an Inform without credentials, every time.
         for _ in 0..3 {
             strangers.challenge(&id("S1"), "", source, "it does not log in");
             strangers.challenge(&id("S1"), "u", source, "it sends its password by Basic");

@@ -1,4 +1,4 @@
-//! Notifies: a job becomes the POST to its contact (docs/standard/bindings.md 9.7).
+//! Notifications: converts a job into the POST to its contact (docs/standard/bindings.md 9.7).
 
 use super::{Sender, format};
 use crate::cluster::text_content;
@@ -18,7 +18,7 @@ use http::{Request, header};
 /// Reason why a job cannot be sent at all.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Undeliverable {
-    #[error("unreadable job: {0}")]
+    #[error("malformed job: {0}")]
     Malformed(#[from] ConversionError),
     #[error("contact: {0}")]
     Contact(#[from] http::Error),
@@ -84,8 +84,8 @@ fn post(contact: String, format: Format, from: &str) -> http::request::Builder {
     Request::post(contact).header(header::FROM, from).header(header::CONTENT_TYPE, format.media_type())
 }
 
-/// True if a contact looks like a resource of an SCL. A notify to it is a request that needs a right, that of the
-/// subscriber, since this SCL may have more rights.
+/// Returns true if a contact looks like a resource of an SCL. A notification to such a contact is a request that needs
+/// permission. It uses the subscriber's, since this SCL may have more permissions.
 fn is_resource(contact: &str) -> bool {
     let path = Uri::parse(contact).map_or("", |uri| uri.path);
     let path = path.split(['?', '#']).next().unwrap_or_default();
@@ -95,8 +95,8 @@ fn is_resource(contact: &str) -> bool {
     })
 }
 
-/// Returns the content of a notify: the resource or one of its attributes, an errorInfo in a final notify, or nothing
-/// (noRepresentation).
+/// Returns the content of a notification: the resource or one of its attributes, an errorInfo in a final notification,
+/// or nothing (noRepresentation).
 fn notify_content(
     style: Style,
     status: StatusCode,

@@ -1,4 +1,4 @@
-//! The POST of a notification, and what its answer means for the job.
+//! Posts a notification, and converts the response into the job's result.
 
 use super::Delivery;
 use banyan_http::{Client, SendError};
@@ -7,7 +7,7 @@ use bytes::Bytes;
 use http::{HeaderMap, Request, header};
 use std::time::Duration;
 
-/// Sends the request of a job, as a step of its trace. `alternatives` are other URLs of the same receiver.
+/// Sends a job's request, as a span of its trace. `alternatives` are other URLs of the same receiver.
 pub async fn post(
     client: &Client,
     job: u64,
@@ -45,7 +45,7 @@ pub async fn post(
     }
 }
 
-/// Reads Retry-After in seconds; its form with a date is ignored.
+/// Parses Retry-After in seconds; the date form is ignored.
 fn retry_after_ms(headers: &HeaderMap) -> Option<u32> {
     let seconds: u32 = headers.get(header::RETRY_AFTER)?.to_str().ok()?.trim().parse().ok()?;
     seconds.checked_mul(1000)

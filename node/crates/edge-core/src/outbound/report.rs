@@ -1,4 +1,4 @@
-//! The edge's report to the nodes: what it is and its requests of the last hour.
+//! The edge's report to the nodes: its identity and its request statistics for the last hour.
 
 use crate::metrics::{History, Metrics};
 use banyan_program::{clock, machine};
@@ -15,7 +15,7 @@ use tokio::{
 /// Interval between two reports.
 const EVERY: Duration = Duration::from_secs(10);
 
-/// Makes the reports.
+/// Builds the reports.
 pub(super) struct Reporter {
     metrics: Arc<Metrics>,
     listen: String,
@@ -27,7 +27,7 @@ pub(super) struct Reporter {
 }
 
 impl Reporter {
-    /// `listen`: the address of the first listener.
+    /// Creates a reporter. `listen` is the address of the first listener.
     pub(super) fn new(metrics: Arc<Metrics>, listen: String) -> Reporter {
         Reporter {
             metrics,

@@ -1,4 +1,5 @@
-//! Requests of nodes to other SCLs and applications, whose answers go back as they are (docs/standard/procedures.md 12, 13).
+//! Requests from nodes to other SCLs and applications, whose responses are returned unchanged
+//! (docs/standard/procedures.md 12, 13).
 
 use super::{Sender, format, label};
 use crate::cluster::{channel_requests, route};
@@ -11,8 +12,8 @@ use http::header;
 use std::time::Duration;
 
 impl Sender {
-    /// Sends a node's request. A failure is an answer, too: BAD_GATEWAY if there was no answer, GATEWAY_TIMEOUT if it
-    /// was not in time.
+    /// Sends a node's request. A failure also produces a response: GATEWAY_TIMEOUT after a timeout, and BAD_GATEWAY for
+    /// any other transport error.
     pub(super) async fn exchange(
         &self,
         contact: &str,
@@ -78,7 +79,7 @@ impl Sender {
         limit: Duration,
     ) -> Result<http::Response<Bytes>, Refusal> {
         let http_request = self.caller.request(request, &hop.uri, format)?;
-        // The correlationID distinguishes a second attempt of a stored request from another request.
+        // The correlationID distinguishes a retry of a stored request from a new request.
         let id = request.correlation.as_ref().map(|correlation| correlation.id.clone());
         let id = id.unwrap_or_else(channel_requests::correlation_id);
         let message = binding::request_notify(binding::OutgoingChannelRequest {

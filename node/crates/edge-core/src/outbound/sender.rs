@@ -1,4 +1,4 @@
-//! Does the jobs of nodes that every edge can do: sends notifies and requests by HTTP.
+//! Runs the jobs that every edge can run: sends notifications and requests over HTTP.
 
 use super::{Delivery, post};
 use crate::config::{SharedConfig, millis};
@@ -14,26 +14,26 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tokio::sync::Semaphore;
 use tracing::debug;
 
-/// Limit for an answer to a request: it must fit into one message to the node, which accepts 4 MiB.
+/// Maximum size of a response: it must fit into one message to the node, which accepts 4 MiB.
 const ANSWER_BYTES_MAX: usize = 3 << 20;
 
-/// Limit of requests that are passed on at once; each holds its body and a connection.
+/// Maximum number of concurrently relayed requests; each holds its body and a connection.
 const RELAYED_MAX: usize = 1_024;
 
-/// Sends notifies and requests to the outside.
+/// Sends notifications and requests to external receivers.
 pub struct Sender {
     pub(super) client: Client,
-    /// Client with a higher limit for answers, for requests.
+    /// Client for requests, with a higher response size limit.
     pub(super) requests: Client,
     pub(super) caller: Caller,
-    /// Client of the cluster, which knows the routes to registered SCLs.
+    /// The cluster client, which looks up the routes to registered SCLs.
     pub(super) cluster: Option<banyan_client::Client>,
     timeout_max: Duration,
     pub(super) text_content: bool,
     /// Scheme and authority that precede local addresses.
     pub(super) public_uri: String,
     pub(super) edition: Edition,
-    /// The `From` of a notify to a contact that is not a resource: this SCL.
+    /// This SCL's address: the `From` of a notification to a contact that is not a resource.
     pub(super) from: String,
 }
 
@@ -67,7 +67,7 @@ impl Sender {
             }
         };
         Sender {
-            // Only the status of a receiver's answer matters; its body is not kept.
+            // Only the status of a receiver's response matters; the body is discarded.
             client: client(64 << 10),
             requests: client(ANSWER_BYTES_MAX),
             caller: Caller { scl_id: scl.id.clone(), public_uri: public_uri.to_owned() },
@@ -90,18 +90,18 @@ impl Sender {
         self.client.clone()
     }
 
-    /// Returns the relay for requests that come from outside.
+    /// Returns the relay for external requests.
     pub(crate) fn relay(&self, timeout: Duration) -> Relay {
         let room = Arc::new(Semaphore::new(RELAYED_MAX));
         Relay { client: self.requests.clone(), caller: self.caller.clone(), timeout, room }
     }
 
-    /// Returns the time limit for a job.
+    /// Returns the timeout for a job.
     pub(super) fn limit(&self, job: &DeliveryJob) -> Duration {
         millis(job.timeout_ms.into()).min(self.timeout_max)
     }
 
-    /// Sends the notify or the request of a job.
+    /// Sends a job's notification or request.
     pub(super) async fn deliver(&self, job: DeliveryJob) -> Delivery {
         let number = job.job;
         let limit = self.limit(&job);
@@ -113,7 +113,7 @@ impl Sender {
                     Delivery { result, label }
                 }
                 Err(failure) => {
-                    debug!(job = number, %failure, "a request cannot be sent");
+                    debug!(job = number, %failure, "failed to send a request");
                     Delivery::failed(number, failure.to_string(), "undeliverable")
                 }
             };
@@ -122,7 +122,7 @@ impl Sender {
         match self.request(job) {
             Ok(request) => post(&self.client, number, request, &[], trace, limit).await,
             Err(failure) => {
-                debug!(job = number, %failure, "a notification cannot be sent");
+                debug!(job = number, %failure, "failed to send a notification");
                 Delivery::failed(number, failure.to_string(), "undeliverable")
             }
         }

@@ -1,4 +1,4 @@
-//! One stream to one node: jobs in, results out. It is reopened with growing pauses as long as the node is a member.
+//! The egress stream to one node: jobs in, results out. It is reopened with backoff as long as the node is a member.
 
 use super::{Delivery, Outbounds};
 use crate::{
@@ -34,31 +34,31 @@ pub(super) struct Stream {
     pub(super) metrics: Arc<Metrics>,
     /// The newest report of this edge.
     pub(super) reports: watch::Receiver<EdgeReport>,
-    /// Name of this edge, new with each start.
+    /// Name of this edge, which changes with every start.
     pub(super) edge: String,
-    /// Limit of simultaneous jobs.
+    /// Maximum number of concurrent jobs.
     pub(super) slots: u32,
 }
 
-/// Limit for a message: a job contains one representation, at most the largest body in decoded form, with a margin.
+/// Maximum message size: a job contains one representation, so this is the largest body in decoded form plus a margin.
 const MESSAGE_BYTES_MAX: usize = 64 << 20;
 const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
-/// Time limit for the node to read the last results.
+/// Timeout for the node to read the last results.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(3);
-/// Lifetime after which a stream counts as sound, so that the pause after the next failure is short again.
+/// Lifetime after which a stream counts as healthy, which resets the backoff.
 const SOUND_AFTER: Duration = Duration::from_secs(10);
 
 #[derive(Debug, thiserror::Error)]
 enum StreamError {
-    #[error("not reachable")]
+    #[error("failed to connect to the node")]
     Connect(#[from] TransportError),
     #[error("{} {}", .0.code(), .0.message())]
     Status(Box<tonic::Status>),
-    #[error("not opened in time")]
+    #[error("timed out opening the stream")]
     Timeout,
-    #[error("a delivery's task failed")]
+    #[error("a delivery task failed")]
     Delivery(#[from] tokio::task::JoinError),
 }
 
@@ -68,13 +68,13 @@ impl From<tonic::Status> for StreamError {
     }
 }
 
-/// Keeps a stream to a node open until the edge stops or the node is not a member any more.
+/// Keeps a stream to a node open until the edge stops or the node is no longer a member.
 pub(super) async fn keep_open(stream: Arc<Stream>, node: NodeId, stop: CancellationToken) {
     let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
     loop {
         let start = Instant::now();
         match stream.open(node, stop.clone()).await {
-            Ok(()) => debug!(%node, "egress stream ended"),
+            Ok(()) => debug!(%node, "egress stream closed"),
             Err(failure) => {
                 debug!(%node, error = &failure as &dyn std::error::Error, "egress stream failed");
             }
@@ -95,7 +95,7 @@ pub(super) async fn keep_open(stream: Arc<Stream>, node: NodeId, stop: Cancellat
 }
 
 impl Stream {
-    /// Returns the greeting for a node. Nodes of 0.2.0 and earlier know abilities as fields of their own.
+    /// Returns the first message for a node. Nodes of 0.2.0 and earlier expect each ability as a separate field.
     fn ready(&self) -> EgressReady {
         let abilities: Vec<EdgeAbility> =
             self.outbounds.special.iter().map(|outbound| outbound.ability()).collect();
@@ -108,14 +108,14 @@ impl Stream {
         }
     }
 
-    /// Takes jobs until the stream ends or the edge stops; when the edge stops, the deliveries in flight are finished
-    /// and their results sent. Deliveries that are dropped are repeated by the node.
+    /// Runs jobs until the stream closes or the edge stops. When the edge stops, the deliveries in flight complete and
+    /// their results are sent. The node retries any deliveries that are dropped.
     async fn open(&self, node: NodeId, stop: CancellationToken) -> Result<(), StreamError> {
         // Large enough for the results of all jobs, a greeting and a report, so that no delivery waits for the node to read.
         let (results, outgoing) = mpsc::channel(self.slots as usize + 2);
         let ready = self.ready();
         let opened = async {
-            // Cannot fail: the channel is new and has room.
+            // Cannot fail: the channel is new and has capacity.
             let _ = results.send(EdgeToNode { what: Some(What::Ready(ready)) }).await;
             let channel = self.client.connect(node).await?;
             let mut node = EgressClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
@@ -134,7 +134,7 @@ impl Stream {
             result?;
         }
         drop(results);
-        // The node ends its side after reading the last result.
+        // The node closes its side after reading the last result.
         let closed = timeout(CLOSE_TIMEOUT, async { while let Ok(Some(_)) = jobs.message().await {} });
         if closed.await.is_err() {
             debug!(%node, "the node did not close the egress stream");
@@ -142,7 +142,7 @@ impl Stream {
         Ok(())
     }
 
-    /// Returns true if the edge stops, false if the node ended the stream.
+    /// Returns true if the edge is stopping, false if the node closed the stream.
     async fn take_jobs(
         &self,
         jobs: &mut Streaming<NodeToEdge>,
@@ -158,20 +158,20 @@ impl Stream {
             tokio::select! {
                 Ok(()) = reports.changed() => {
                     let report = reports.borrow_and_update().clone();
-                    // If the node does not read, a later report will do.
+                    // If the node is not reading, a later report replaces this one.
                     let _ = results.try_send(EdgeToNode { what: Some(What::Report(report)) });
                 }
                 () = stop.cancelled() => return Ok(true),
                 Some(delivered) = deliveries.join_next(), if !deliveries.is_empty() => delivered?,
-                // If a node hands out too many jobs, they are not read: the stream's flow control limits it.
+                // If a node dispatches too many jobs, they stay unread, and flow control applies backpressure.
                 Ok(free) = Arc::clone(&slots).acquire_owned(), if slot.is_none() => slot = Some(free),
                 job = jobs.message(), if slot.is_some() => match job? {
                     None => return Ok(false),
                     Some(NodeToEdge { job: Some(job) }) => {
                         deliveries.spawn(self.deliver(job, slot.take(), results.clone()));
                     }
-                    // A job of a later release; without its number it cannot be answered.
-                    Some(NodeToEdge { job: None }) => debug!("a frame without a job"),
+                    // A job from a later release. Without its number, no result can be sent.
+                    Some(NodeToEdge { job: None }) => debug!("ignored an egress message without a known job"),
                 },
             }
         }
@@ -194,12 +194,12 @@ impl Stream {
                 metrics.count_delivery(label);
             }
             match result.http_status {
-                // A request of the node's own.
+                // The node's own request, or a job for another edge.
                 _ if subscriber.is_empty() || result.is_elsewhere => {}
                 200..=299 => unreached.report_delivery(&subscriber, &contact),
                 _ => unreached.add(&subscriber, &contact, &results),
             }
-            // A stream that has ended takes no result; the node repeats the delivery.
+            // If the stream is closed, the result is lost and the node retries the delivery.
             let _ = results.send(EdgeToNode { what: Some(What::Result(result)) }).await;
             drop(slot);
         }

@@ -1,5 +1,5 @@
-//! Requests from scripts of web pages (CORS, the Fetch standard). Browsers ask first whether a page of another origin may
-//! send them, and hide the answers of a server that does not allow it.
+//! Requests from scripts on web pages (CORS, the Fetch standard). Browsers send a preflight request to check whether a
+//! page of another origin may send them, and hide the responses of a server that does not allow it.
 
 use crate::config::covers_origin;
 use banyan_http::Response;
@@ -7,16 +7,16 @@ use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 
 /// Methods of the resource tree.
 const METHODS: &str = "GET, HEAD, POST, PUT, DELETE";
-/// Headers that scripts may read, besides the few that they always may.
+/// Headers that scripts may read, in addition to the CORS-safelisted ones.
 const EXPOSED: &str = "Location, Link, ETag, Retry-After, WWW-Authenticate, Allow, X-Banyan-Members-Failed, Content-Location, X-M2M-RI, X-M2M-RSC, X-M2M-RVI, X-M2M-CTS, X-M2M-CTO";
-/// Seconds for which a browser remembers a permission.
+/// Seconds for which a browser caches a preflight response.
 const REMEMBERED: &str = "600";
 /// Origins whose pages may send requests: `https://app.example.com`, `http://localhost:*`, or `*` for all.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Cors(pub(crate) Vec<String>);
 
 impl Cors {
-    /// Returns the answer to a browser that asks for permission; `None` for any other request.
+    /// Returns the response to a preflight request from an allowed origin; `None` for any other request.
     pub(crate) fn permission(&self, method: &Method, headers: &HeaderMap) -> Option<Response> {
         let is_question =
             method == Method::OPTIONS && headers.contains_key(header::ACCESS_CONTROL_REQUEST_METHOD);
@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_browser_gets_a_permission_for_allowed_pages_only() {
+    fn a_preflight_request_succeeds_only_for_allowed_origins() {
         let cors = Cors(vec!["http://localhost:*".to_owned()]);
         let question = |origin: &'static str| {
             HeaderMap::from_iter([

@@ -1,5 +1,5 @@
-//! Responses outside of the resource tree, which begins at the path of sclBase: a page for a person who opens the edge's
-//! address in a browser, and the API description from which programs generate clients.
+//! Responses outside the resource tree, which starts at the path of sclBase: a welcome page for browsers, and the
+//! OpenAPI description for client generators.
 
 use banyan_http::Response;
 use banyan_model::Scl;
@@ -8,10 +8,10 @@ use http::{HeaderValue, Method, Request, header};
 
 /// Generated from the tables (node/crates/codec/tests/it/openapi.rs).
 const DESCRIPTION: &str = include_str!("openapi.json");
-/// Address of sclBase in it.
+/// Address of sclBase in the description.
 const SAMPLE_BASE: &str = "http://localhost:8080/m2m";
 
-/// Returns the answer to a request that is not for the tree.
+/// Returns the response to a request that is not for the tree.
 pub(crate) fn answer<B>(request: &Request<B>, scl: &Scl) -> Option<Response> {
     if is_browser_at_root(request) {
         return Some(page(scl));
@@ -20,7 +20,7 @@ pub(crate) fn answer<B>(request: &Request<B>, scl: &Scl) -> Option<Response> {
     (is_read && request.uri().path() == "/openapi.json").then(|| description(scl))
 }
 
-/// Returns the description, with the path of this sclBase at the server from which it was fetched.
+/// Returns the description with this sclBase's path, relative to the server that it was fetched from.
 fn description(scl: &Scl) -> Response {
     let text = DESCRIPTION.replace(SAMPLE_BASE, &path(scl));
     let mut response = Response::new(Bytes::from(text).into());
@@ -40,7 +40,7 @@ fn is_browser_at_root<B>(request: &Request<B>) -> bool {
 }
 
 fn page(scl: &Scl) -> Response {
-    // A path in a URI has none of the characters that HTML would read.
+    // A URI path contains no other characters that need escaping in HTML.
     let base = path(scl).replace('\'', "%27");
     let text = format!(
         "<!doctype html>
@@ -48,10 +48,10 @@ fn page(scl: &Scl) -> Response {
 <meta charset='utf-8'>
 <title>Banyan</title>
 <h1>Banyan</h1>
-<p>This is a server for machine-to-machine data: a Service Capability Layer of ETSI M2M (TS 102 921).</p>
-<p>Its resources begin at <a href='{base}'>{base}</a>. Each request names its application in the header <code>From</code>,
-and proves it unless this is a trial: <code>curl -H 'From: meter' ...</code></p>
-<p>The API guide is <code>docs/api.md</code> in Banyan's sources. <a href='/openapi.json'>openapi.json</a> describes the API to programs. Operators find a console at the edge's <code>admin</code> address.</p>
+<p>This is a server for machine-to-machine data: an ETSI M2M Service Capability Layer (TS 102 921).</p>
+<p>The resource tree starts at <a href='{base}'>{base}</a>. Each request names its application in the <code>From</code> header,
+and must authenticate unless the server runs in open mode: <code>curl -H 'From: meter' ...</code></p>
+<p>The API guide is <code>docs/api.md</code> in Banyan's source tree. <a href='/openapi.json'>openapi.json</a> is the OpenAPI description. The operator console is at the edge's <code>admin</code> address.</p>
 </html>
 "
     );

@@ -1,8 +1,9 @@
-//! Puts the readings of overlapping instances into order. Of readings with the same name and time those of the instance that
-//! arrived last remain, so a longer version of a day replaces the one before.
+//! Sorts the readings of overlapping instances. Among readings with the same name and time, the instance that arrived
+//! last wins, so a longer version of a day replaces the previous one.
 //!
-//! Memory is bounded however many instances overlap. When too many readings are held, the last ones in the order are dropped,
-//! and the current pass over the instances ends before them. The next pass fetches the instances again and starts there.
+//! Memory is bounded however many instances overlap. When too many readings are buffered, the last ones in sort order
+//! are dropped, and the current pass over the instances stops before them. The next pass fetches the instances again
+//! and starts there.
 
 use banyan_codec::readings::{Reading, stored_for_writer};
 use banyan_http::handler::Selection;
@@ -12,24 +13,24 @@ use banyan_model::{
 };
 use std::{collections::BTreeMap, mem, sync::Arc};
 
-/// Readings that may be followed by others of the same or an earlier place in the order.
+/// A buffer of readings. Later instances may still add readings with the same or an earlier sort key.
 pub(super) struct Merge {
     order: ReadingsOrder,
     since: Option<Timestamp>,
     until: Option<Timestamp>,
     names: Vec<String>,
     held: BTreeMap<Place, Group>,
-    /// Number of held readings.
+    /// Number of buffered readings.
     count: usize,
-    /// Maximum number of readings that are held between two instances, unless they all have one name and time.
+    /// Maximum number of readings buffered between two instances, unless they all have the same name and time.
     held_max: usize,
-    /// First place of this pass; earlier passes have returned everything before it.
+    /// First sort key of this pass; earlier passes have returned everything before it.
     start: Option<Place>,
-    /// First place that is left to the next pass.
+    /// First sort key that is deferred to the next pass.
     end: Option<Place>,
 }
 
-/// Rank of the time, which ascends in either order, and name.
+/// Sort key: the rank of the time, which ascends in either order, and the name.
 type Place = (i64, Option<Arc<str>>);
 
 /// Readings of one instance with the same name and time.
@@ -98,18 +99,18 @@ impl Merge {
         }
     }
 
-    /// Returns true if readings of this time, and all after it in the order, are left to the next pass.
+    /// Returns true if readings at or after this time in sort order are deferred to the next pass.
     pub(super) fn is_after_pass(&self, time: Timestamp) -> bool {
         self.end.as_ref().is_some_and(|end| (self.rank(time), None) >= *end)
     }
 
-    /// Starts the next pass, once all readings of this one are taken. Returns false if no readings were left to it.
+    /// Starts the next pass, once all readings of this one are taken. Returns false if no readings were deferred.
     pub(super) fn start_next_pass(&mut self) -> bool {
         self.start = self.end.take();
         self.start.is_some()
     }
 
-    /// Returns the readings before a time in the order, or all.
+    /// Removes and returns the readings that sort before `end`, or all readings if it is `None`.
     pub(super) fn take(&mut self, end: Option<Timestamp>) -> Vec<Reading> {
         let rest = match end {
             Some(end) => self.held.split_off(&(self.rank(end), None)),

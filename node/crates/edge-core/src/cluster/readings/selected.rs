@@ -1,5 +1,5 @@
-//! The lines that a client has asked for: readings or summaries, from the first one that it does not have to the last one that
-//! it wants.
+//! Produces the lines that a client requested: readings or summaries, from the first one that it lacks to the last one
+//! that it wants.
 
 use super::merge::Merge;
 use banyan_codec::readings::{Reading, Summarizer, Summary};
@@ -9,7 +9,7 @@ use banyan_model::{
     readings::{ReadingsOrder, ReadingsPage, ReadingsPlace, ReadingsQuery},
 };
 
-/// The most that a node sends at once.
+/// Maximum size of a page from a node.
 #[derive(Clone, Copy)]
 struct PageSize {
     instances: u32,
@@ -17,19 +17,19 @@ struct PageSize {
     octets: u32,
 }
 
-/// For answers of any length.
+/// Page size for responses of any length.
 const LONG: PageSize = PageSize { instances: 1_000, octets: 256 << 10 };
-/// For a single reading. The readings of an instance are complete once the next one is there, too.
+/// Page size for a single reading. An instance's readings are final only once the next instance has arrived too.
 const SHORT: PageSize = PageSize { instances: 2, octets: 8 << 10 };
-/// Octets of a reading with its name and time.
+/// Estimated size in bytes of a reading with its name and time.
 const READING_OCTETS: u32 = 100;
 
-/// Maximum number of readings that a response holds at a time.
+/// Maximum number of readings that a response buffers at a time.
 const HELD_MAX: usize = 200_000;
-/// Number of readings that a short response may hold beyond its lines.
+/// Number of readings that a short response may buffer in addition to its lines.
 const HELD_SPARE: usize = 1_000;
 
-/// Returns the number of readings to hold: a response with few lines needs only the first ones.
+/// Returns the number of readings to buffer: a response with few lines needs only the first ones.
 fn held_max(selection: &Selection) -> usize {
     let Selection { every, newest, limit, skip, .. } = selection;
     let lines = newest.iter().chain(limit).min().filter(|_| every.is_none());
@@ -38,7 +38,7 @@ fn held_max(selection: &Selection) -> usize {
 }
 
 impl PageSize {
-    /// Returns the size of the first page. It grows if that is too short.
+    /// Returns the size of the first page. Later pages are larger.
     fn first(selection: &Selection) -> PageSize {
         let Selection { names, every, newest, limit, skip, .. } = selection;
         let lines = newest.iter().chain(limit).min().filter(|_| names.is_empty() && every.is_none());
@@ -55,33 +55,33 @@ impl PageSize {
     }
 }
 
-/// Makes lines of the pages with a container's instances.
+/// Converts pages of a container's instances into lines.
 pub(super) struct Selected {
     selection: Selection,
     order: ReadingsOrder,
     merge: Merge,
     summarizer: Option<Summarizer>,
-    /// Place of the next page.
+    /// Position of the next page.
     after: Option<ReadingsPlace>,
     page_size: PageSize,
     window: Window,
 }
 
-/// The part of the lines that belongs to this answer.
+/// The range of lines that belongs to this response.
 struct Window {
-    /// Lines at the beginning that are left out.
+    /// Number of leading lines to skip.
     skip: u64,
-    /// Lines that this answer may still have.
+    /// Number of lines that still fit into this response.
     room: u64,
-    /// Lines that the client still wants, in this answer and the next ones.
+    /// Number of lines that the client still wants, in this response and the following ones.
     wanted: u64,
-    /// Time of the present line, and the different one before it.
+    /// Time of the current line, and the last different time before it.
     time: Option<Timestamp>,
     earlier_time: Option<Timestamp>,
-    /// Lines of that time so far, with those that are left out.
+    /// Number of lines with the current time so far, including skipped ones.
     same_time: u64,
     is_complete: bool,
-    /// Time of the first line that has no room.
+    /// Time of the first line that does not fit.
     next_time: Option<Timestamp>,
 }
 
@@ -148,12 +148,12 @@ impl Selected {
         lines
     }
 
-    /// Returns true if there are no further lines in this answer.
+    /// Returns true if this response has no further lines.
     pub(super) fn is_complete(&self) -> bool {
         self.window.is_complete
     }
 
-    /// Returns the selection of the lines after this answer, if it has reached its limit.
+    /// Returns the selection for the lines after this response, if the response reached its limit.
     pub(super) fn next(&self) -> Option<NextLines> {
         let Window { next_time, time, earlier_time, same_time, wanted, .. } = self.window;
         let next_time = next_time?;
@@ -161,7 +161,7 @@ impl Selected {
         let is_split = time == Some(next_time);
         let (since, until) = match self.order {
             ReadingsOrder::OldestFirst => (since.max(Some(next_time)), until),
-            // The time of the line before, because a summary has readings after its own time.
+            // Use the previous line's time, because a summary covers readings after its own time.
             ReadingsOrder::NewestFirst => (since, if is_split { earlier_time } else { time }.or(until)),
         };
         Some(NextLines {

@@ -1,8 +1,7 @@
-//! Reports refusals on mId to the keys' group, for its audit log.
+//! Reports mId rejections to the key group's audit log.
 //!
-//! Requests do not wait for the report, because nothing depends on it: the group itself audits operations on keys.
-//! Events that find the queue full are only counted, so a peer that is refused all the time costs at most one report at
-//! a time.
+//! Requests do not wait for the report, because nothing depends on it: the group itself audits key operations. If the
+//! queue is full, events are only counted, so a peer that is rejected constantly causes at most one report at a time.
 
 use crate::{cluster::KEYS_TIMEOUT, metrics::Metrics};
 use banyan_client::Client;
@@ -13,7 +12,7 @@ use tokio::{sync::mpsc, time::Instant};
 use tracing::warn;
 
 const WAITING_MAX: usize = 256;
-/// Limit for text from a peer in an event, in octets.
+/// Maximum length of peer-supplied text in an event, in bytes.
 const DETAIL_MAX: usize = 256;
 
 /// Sends events to the audit log.
@@ -24,13 +23,13 @@ pub struct Audit {
 }
 
 impl Audit {
-    /// Starts the task that sends the events; it ends with the last `Audit`.
+    /// Starts the task that sends the events; it exits when the last `Audit` is dropped.
     pub(crate) fn new(client: Client, metrics: Arc<Metrics>) -> Audit {
         let (events, mut queue) = mpsc::channel(WAITING_MAX);
         tokio::spawn(async move {
             while let Some(event) = queue.recv().await {
                 if let Err(failure) = client.audit(event, Instant::now() + KEYS_TIMEOUT).await {
-                    warn!(%failure, "a refusal on mId is not in the audit log");
+                    warn!(%failure, "failed to record an mId rejection in the audit log");
                 }
             }
         });

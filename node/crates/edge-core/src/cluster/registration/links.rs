@@ -10,7 +10,7 @@ use tokio::time::Instant;
 const KEPT_FOR: Duration = Duration::from_secs(10);
 const ENTRIES_MAX: NonZeroUsize = NonZeroUsize::new(10_000).expect("not zero");
 
-/// Links by sclId, each with the time until which it is valid.
+/// Links by sclId, each with its expiry time.
 #[derive(Debug)]
 pub struct Links(Mutex<LruCache<String, (Option<String>, Instant)>>);
 
@@ -26,18 +26,19 @@ impl Links {
         links.get(scl).filter(|(_, until)| *until > Instant::now()).and_then(|(link, _)| link.clone())
     }
 
-    /// Forgets a link, when its SCL registers or changes its registration.
+    /// Evicts a link when its SCL registers or changes its registration.
     pub(crate) fn forget(&self, scl: &str) {
         self.0.lock().pop(scl);
     }
 
-    /// Asks the cluster for a link that is not cached. If it cannot be read, the SCL counts as having none.
+    /// Fetches a link from the cluster unless it is cached. If the link cannot be read, the SCL is treated as having
+    /// none.
     pub async fn load(&self, client: &Client, own: &Scl, scl: &str, limit: Duration) {
         if self.0.lock().get(scl).is_some_and(|(_, until)| *until > Instant::now()) {
             return;
         }
         let path = Path::scl_base().child("scls").child(scl);
-        // In the name of this SCL, which may read its own tree.
+        // Sent on behalf of this SCL, which may read its own tree.
         let request = RequestPrimitive::new(Method::Retrieve, path, Entity(own.base.clone()));
         let Ok(answer) = client.submit(request, Instant::now() + limit).await else { return };
         let link = match &answer.body {

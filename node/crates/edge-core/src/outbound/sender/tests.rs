@@ -1,4 +1,4 @@
-//! Requests sent for a job, and the results reported for their answers.
+//! The requests sent for a job, and the results reported for their responses.
 
 use super::*;
 use banyan_codec::{Expect, Format, Limits, decode, encode_representation};
@@ -16,7 +16,7 @@ use hyper::body::Incoming;
 use std::sync::Mutex;
 use tokio::net::TcpListener;
 
-/// Answers with the status in the path and records the last request.
+/// Responds with the status in the path and records the last request.
 #[derive(Default)]
 struct Subscriber {
     last_request: Mutex<Option<(HeaderMap, Bytes)>>,
@@ -77,7 +77,7 @@ fn job(contact: String, what: What) -> DeliveryJob {
 }
 
 #[test]
-fn a_notify_into_another_scl_is_the_subscribers_request() {
+fn a_notification_to_another_scl_is_sent_on_behalf_of_the_subscriber() {
     let from = |contact: &str| {
         let request = sender().request(job(contact.to_owned(), representation())).expect("a notify");
         request.headers()["from"].to_str().expect("text").to_owned()
@@ -116,7 +116,7 @@ fn read(format: Format, body: &[u8]) -> (String, String, Option<String>) {
 }
 
 #[tokio::test]
-async fn a_job_becomes_a_notify() {
+async fn a_job_becomes_a_notification() {
     let (uri, subscriber) = subscriber().await;
     let reference = "http://nscl.example.com:8080/m2m/containers/c/subscriptions/s";
     for (media, format) in [(v1::NotifyMedia::Xml, Format::Xml), (v1::NotifyMedia::Json, Format::Json)] {
@@ -133,7 +133,7 @@ async fn a_job_becomes_a_notify() {
 }
 
 #[tokio::test]
-async fn notifies_of_a_groups_members_become_one_notify_collection() {
+async fn notifications_from_group_members_become_one_notify_collection() {
     let (uri, subscriber) = subscriber().await;
     let notify = |member: &str| {
         let document = encode_representation(Format::Xml, &Representation::new(ResourceType::Container));
@@ -177,7 +177,7 @@ async fn notifies_of_a_groups_members_become_one_notify_collection() {
 }
 
 #[tokio::test]
-async fn a_bare_and_a_final_notify() {
+async fn a_bare_notification_has_no_representation_and_a_final_one_has_error_info() {
     let (uri, subscriber) = subscriber().await;
     sender().deliver(job(format!("{uri}/200"), What::Bare(true))).await;
     let (_, body) = subscriber.last_request.lock().expect("no panic").take().expect("a request");
@@ -193,7 +193,7 @@ async fn a_bare_and_a_final_notify() {
 }
 
 #[tokio::test]
-async fn an_answer_becomes_a_response_notify_with_its_correlation_id() {
+async fn a_response_becomes_a_response_notify_with_its_correlation_id() {
     let (uri, subscriber) = subscriber().await;
     let answer = ResponsePrimitive {
         resource_uri: Some("/m2m/containers/c".to_owned()),
@@ -222,7 +222,7 @@ async fn an_answer_becomes_a_response_notify_with_its_correlation_id() {
 }
 
 #[tokio::test]
-async fn text_is_sent_as_text_where_the_setting_says_so() {
+async fn text_is_sent_as_text_if_text_content_is_set() {
     let (uri, subscriber) = subscriber().await;
     let content = Value::Content(Content {
         content_type: Some("text/plain".to_owned()),
@@ -275,7 +275,7 @@ async fn text_is_sent_as_text_where_the_setting_says_so() {
 }
 
 #[tokio::test]
-async fn what_came_back_is_told() {
+async fn the_result_reports_the_status_or_the_transport_error() {
     let (uri, _) = subscriber().await;
     for (status, label) in [(200, "confirmed"), (302, "failed"), (404, "refused"), (503, "failed")] {
         let Delivery { result, label: seen } =
@@ -298,7 +298,7 @@ async fn what_came_back_is_told() {
     assert_eq!(sender().deliver(strange).await.label, "undeliverable");
 }
 
-/// Returns the answer to a request to `contact`, and its label.
+/// Returns the response to a request to `contact`, and its label.
 async fn exchange(contact: &str, timeout_ms: u32) -> (ResponsePrimitive, &'static str) {
     let entity = Entity("/m2m/applications/a".to_owned());
     let mut request = RequestPrimitive::new(Method::Update, Path::scl_base(), entity);
@@ -308,12 +308,12 @@ async fn exchange(contact: &str, timeout_ms: u32) -> (ResponsePrimitive, &'stati
     let Delivery { result, label } =
         sender().deliver(DeliveryJob { timeout_ms, ..job(contact.to_owned(), what) }).await;
     assert_eq!((result.job, result.transport_error.as_str()), (7, ""));
-    let response = convert::response_from_bytes(result.response.expect("an answer")).expect("a response");
+    let response = convert::response_from_bytes(result.response.expect("a response")).expect("a response");
     (response, label)
 }
 
 #[tokio::test]
-async fn a_request_of_a_node_goes_out_whole_and_its_answer_comes_back() {
+async fn a_node_request_is_sent_in_full_and_its_response_is_returned() {
     let (uri, subscriber) = subscriber().await;
     let (response, label) = exchange(&format!("{uri}/200"), 5_000).await;
     assert_eq!((response.status, label), (StatusCode::Ok, "confirmed"));
@@ -331,7 +331,7 @@ async fn a_request_of_a_node_goes_out_whole_and_its_answer_comes_back() {
 }
 
 #[tokio::test]
-async fn a_request_without_an_answer_is_answered_by_the_gateway() {
+async fn a_request_without_a_response_yields_a_gateway_error() {
     let (uri, _) = subscriber().await;
     for (contact, timeout_ms, status, label) in [
         (format!("{uri}/silent"), 100, StatusCode::GatewayTimeout, "unanswered"),

@@ -28,7 +28,7 @@ fn instance(sequence: u64, readings: &str) -> MeasuredInstance {
     MeasuredInstance { id: sequence.to_string(), sequence, creation_time: created, span: batch.span, content }
 }
 
-/// Answers a selection from instances, with pages of two as a node makes them.
+/// Evaluates a selection over instances, in pages of two as a node would return them.
 fn answer(instances: &[MeasuredInstance], selection: &Selection) -> (Vec<String>, Option<NextLines>) {
     answer_of(Selected::new(selection.clone()), instances)
 }
@@ -109,7 +109,7 @@ fn instances() -> Vec<MeasuredInstance> {
 }
 
 #[test]
-fn overlapping_batches_are_one_series_in_which_the_last_arrival_counts() {
+fn overlapping_batches_merge_into_one_series_and_the_last_arrival_wins() {
     let all = [
         "09:00 a=0",
         "10:00 a=1",
@@ -149,7 +149,7 @@ fn summaries_are_selected_like_readings() {
 }
 
 #[test]
-fn answers_with_a_limit_continue_each_other() {
+fn limited_responses_add_up_to_the_whole_result() {
     let every = duration("1h").and_then(Interval::new);
     for every in [None, every] {
         for newest in [None, Some(100), Some(4)] {
@@ -199,7 +199,7 @@ fn a_few_readings_need_a_short_page() {
 }
 
 #[test]
-fn the_result_does_not_depend_on_how_many_readings_are_held() {
+fn the_result_does_not_depend_on_how_many_readings_are_buffered() {
     let mut instances = instances();
     instances.push(instance(7, "10:15 c=1, 10:15 d=1, 10:15 d=2, 10:15 e=1, 10:50 c=2"));
     instances.push(instance(8, "09:30 c=0, 10:15 e=9, 11:00 a=6"));
