@@ -11,10 +11,10 @@ use banyan_edge_core::config::{ConfigError, FurtherCredentials};
 #[derive(Debug, Parser)]
 #[command(name = "banyan-edge", version)]
 pub struct Arguments {
-    /// Settings in TOML (docs/configuration.md); the options below override them
+    /// TOML settings file (docs/configuration.md); the options below override it
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
-    /// TOML file with further `[[credentials]]` and nothing else
+    /// Separate TOML file with additional `[[credentials]]` and `[[coap.keys]]`
     #[arg(long, value_name = "FILE")]
     pub credentials: Option<PathBuf>,
     /// Address of the plain HTTP listener
@@ -32,25 +32,25 @@ pub struct Arguments {
     /// Connect to nodes without TLS
     #[arg(long)]
     pub plaintext: bool,
-    /// Open mode: take every client to be whoever it claims to be
+    /// Open mode: trust the identity that each client claims, without authentication
     #[arg(long)]
     pub open: bool,
     /// Check the settings and exit
     #[arg(long)]
     pub check: bool,
-    /// Print the settings in force as a settings file, with all defaults as comments, and exit
+    /// Print the effective settings as a settings file, with all defaults as comments, and exit
     #[arg(long)]
     pub print_config: bool,
-    /// Ask the running edge with these settings whether it is ready, and exit
+    /// Check whether the running edge with these settings is ready, and exit
     #[arg(long)]
     pub ready: bool,
-    /// Write log lines as JSON. RUST_LOG selects what is logged, default `info`
+    /// Write log lines as JSON. RUST_LOG sets the log filter, default `info`
     #[arg(long)]
     pub log_json: bool,
 }
 
 impl Arguments {
-    /// Returns the settings of the file, overridden by the options.
+    /// Returns the settings from the file, overridden by the options.
     ///
     /// # Errors
     /// The file cannot be read, or a setting is invalid.

@@ -1,7 +1,7 @@
-//! Settings of an edge: TOML with these keys (a test checks that docs/configuration.md has all of them); some are also
-//! command-line options. An unknown key is refused, and everything is checked before the first port is bound. The names
-//! of the SCL (the path of sclBase, the authorities that stand for it) are not settings: all edges get them from the
-//! directory.
+//! Edge settings: TOML with these keys (a test checks that docs/configuration.md lists all of them); some are also
+//! command-line options. Unknown keys are rejected, and everything is validated before the first port is bound. The
+//! SCL's names (the path of sclBase and its authorities) are not settings: all edges get them from the cluster
+//! metadata.
 //!
 //! ```toml
 //! listen = "10.0.0.7:8080"           # plain HTTP, and/or:
@@ -20,7 +20,7 @@
 //! certificate = "edge-role.pem"
 //! key = "edge-role.key"
 //!
-//! [[credentials]]                    # or `open = true`: accept the entity in From without proof
+//! [[credentials]]                    # or `open = true`: accept the entity in From without authentication
 //! user = "meter"                     # accepted over TLS only, unless `plaintext_credentials = true`
 //! password = "..."
 //! entity = "/m2m/applications/meterReader"
@@ -66,61 +66,61 @@ pub use mid::{Ival, LinkSetting, Mid, NodeOfCertificate, SclOfAddress};
 #[derive(Clone, Debug, Deserialize, Serialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct Config {
-    /// Plain HTTP listener. At least one of `listen` and `listen_tls` is needed.
+    /// Plain HTTP listener. An edge needs `listen`, `listen_tls`, or an mId, MQTT or CoAP listener.
     pub listen: Option<SocketAddr>,
-    /// Allows `listen` on every address of the machine (`0.0.0.0`, `[::]`): anyone on the path to any of them can then
-    /// read and change the traffic. Default false.
+    /// Allows `listen` on a wildcard address (`0.0.0.0`, `[::]`). Anyone on the network path to any address of the
+    /// machine can then read and modify the traffic. Default false.
     pub plaintext_anywhere: bool,
     /// HTTPS listener; needs `tls`.
     pub listen_tls: Option<SocketAddr>,
     /// Listener for health, readiness and metrics. Default: none.
     pub admin: Option<SocketAddr>,
-    /// Addresses (`host:port`) of some nodes; the others are learned from the directory.
+    /// Addresses (`host:port`) of some nodes; the others are discovered from the cluster metadata.
     pub nodes: Vec<String>,
-    /// Connects to nodes without TLS. Default false: `node_tls` is needed.
+    /// Connects to nodes without TLS. Default false: `node_tls` is required.
     pub plaintext: bool,
-    /// Accepts the entity in `From` (or the user of HTTP Basic) without proof. Default false: `credentials`, `tokens`
-    /// or client certificates are needed.
+    /// Accepts the entity in `From` (or the HTTP Basic user) without authentication. Default false: `credentials`,
+    /// `tokens` or client certificates are required.
     pub open: bool,
-    /// Accepts the bearer tokens that the cluster keeps. Default true; has no effect if `open` is set.
+    /// Accepts the bearer tokens stored in the cluster. Default true; has no effect if `open` is set.
     pub tokens: bool,
-    /// Accepts passwords and tokens over `listen`, too, where they can be read on the way. Default false.
+    /// Also accepts passwords and tokens over `listen`, where they can be intercepted. Default false.
     pub plaintext_credentials: bool,
-    /// Scheme and authority at which subscribers reach this SCL; precedes addresses in notifications. Default:
-    /// `http://` and the cluster's first authority, else the first listener's address.
+    /// Scheme and authority at which subscribers reach this SCL; used as the prefix of addresses in notifications.
+    /// Default: `http://` and the cluster's first authority, or else the first listener's address.
     pub public_uri: Option<String>,
-    /// Edition of TS 102 921 in which representations are written; both are read. Default 2.1.1.
+    /// Edition of TS 102 921 in which representations are written; both are accepted. Default 2.1.1.
     pub edition: Edition,
-    /// Shows UTF-8 content of a text type as `textContent`, also if it was sent as `text/plain` and not in a document.
+    /// Shows UTF-8 content of a text type as `textContent`, even if it was sent as `text/plain` and not in a document.
     /// Default false: such content is shown as `binaryContent`.
     pub text_content: bool,
-    /// Takes what `curl -d` and similar clients send without a media type for what was typed: a document, or a value as
-    /// text. Default false: as a value it is stored as a form.
+    /// Treats a body that `curl -d` or a similar client sends without an explicit media type as a document, or as a
+    /// text value. Default false: such a value is stored as form data.
     pub plain_forms: bool,
-    /// Number of worker threads. Edges scale by processes, so one thread for each is enough if several share a machine.
-    /// Default 0: one for each core.
+    /// Number of worker threads. Edges scale by adding processes, so one thread each is enough if several share a
+    /// machine. Default 0: one per core.
     pub worker_threads: usize,
-    /// Time limit for a request as a whole. Default 10,000.
+    /// Overall timeout for a request. Default 10,000.
     pub request_timeout_ms: u64,
-    /// Time that a long poll waits for a message before it is answered with 408; `request_timeout_ms` does not apply to
-    /// it. Proxies in between must wait longer. Default 30,000.
+    /// How long a long poll waits for a message before it returns 408; `request_timeout_ms` does not apply. Proxies
+    /// need a longer timeout. Default 30,000.
     pub poll_timeout_ms: u64,
-    /// Time limit for requests and deliveries in flight when the edge stops. Default 10,000.
+    /// Timeout for requests and deliveries in flight when the edge stops. Default 10,000.
     pub drain_timeout_ms: u64,
-    /// Certificate and key of `listen_tls`.
+    /// Certificate and key for `listen_tls`.
     pub tls: Option<ServerTls>,
     /// Mutual TLS to the nodes.
     pub node_tls: Option<NodeTls>,
     /// Credentials of entities.
     pub credentials: Vec<CredentialEntry>,
-    /// Further credentials, from a separate file.
+    /// Additional credentials, from a separate file.
     #[serde(skip)]
     pub further: Option<FurtherCredentials>,
     /// Limits for requests.
     pub limits: Limits,
     /// Settings for outgoing notifications.
     pub egress: Egress,
-    /// Settings for sessions of other SCLs.
+    /// Settings for mId sessions with other SCLs.
     pub mid: Mid,
     /// Listeners for managed devices.
     pub devices: Devices,
@@ -128,11 +128,11 @@ pub struct Config {
     pub coap: Coap,
     /// Listeners for MQTT.
     pub mqtt: Mqtt,
-    /// The same tree for applications of oneM2M.
+    /// The oneM2M API for the same tree.
     pub onem2m: OneM2m,
     /// Settings for the operators' console at `admin`.
     pub console: Console,
-    /// Requests from scripts of web pages.
+    /// Settings for requests from scripts on web pages (CORS).
     pub cors: Cors,
 }
 
@@ -175,15 +175,15 @@ impl Default for Config {
 
 const WORKER_THREADS_MAX: usize = 1_024;
 
-/// The checked settings, in the form that the parts of the edge need.
+/// The validated settings, in the form that the parts of the edge need.
 pub(crate) struct ValidatedConfig {
     pub(crate) server_tls: Option<Arc<tls::ReloadingTls>>,
-    /// The same for the listeners in `tls.client_certificate_optional`.
+    /// Like `server_tls`, for the listeners in `tls.client_certificate_optional`.
     pub(crate) optional_tls: Option<Arc<tls::ReloadingTls>>,
     pub(crate) contact_tls: Option<Arc<tls::ClientConfig>>,
     pub(crate) client: banyan_client::Config,
     pub(crate) mid: ValidatedMid,
-    /// Certificates of all files.
+    /// The certificates from all configured files.
     pub(crate) certificates: Certificates,
     /// People who may sign in to the console; `None` if there is no console.
     pub(crate) people: Option<banyan_console::People>,
@@ -198,7 +198,7 @@ impl Config {
         Ok(settings::read(file)?)
     }
 
-    /// Reads a TOML file, if there is one, and the environment variables that begin with `BANYAN_EDGE_`. A variable
+    /// Reads a TOML file, if there is one, and the environment variables that start with `BANYAN_EDGE_`. A variable
     /// overrides the file.
     ///
     /// # Errors
@@ -207,7 +207,7 @@ impl Config {
         Ok(settings::load(file, "BANYAN_EDGE_")?)
     }
 
-    /// Returns the settings as a settings file, with comments; defaults are comments, too, and secrets are hidden.
+    /// Returns the settings as a commented settings file. Defaults are commented out, and secrets are hidden.
     ///
     /// # Errors
     /// A number is too large for TOML.
@@ -240,7 +240,7 @@ impl Config {
                 collect(&format!("{prefix}{key}."), value, settings);
             }
         }
-        let defaults = serde_json::to_value(Config::default()).expect("all keys of the settings are text");
+        let defaults = serde_json::to_value(Config::default()).expect("all setting keys are strings");
         let mut settings = Vec::new();
         collect("", &defaults, &mut settings);
         settings.sort_unstable();
@@ -291,29 +291,29 @@ impl Config {
         {
             return wrong(
                 "listen",
-                "neither it nor listen_tls nor a listener of [mid], [mqtt] or [coap] is set",
+                "no listener is configured; set listen, listen_tls, or a listener in [mid], [mqtt] or [coap]",
             );
         }
         if self.listen.is_some_and(|address| address.ip().is_unspecified()) && !self.plaintext_anywhere {
             let why =
-                "plain HTTP on every address of the machine: name one, or set plaintext_anywhere = true";
+                "plain HTTP on a wildcard address is insecure; use a specific address, or set plaintext_anywhere = true";
             return wrong("listen", why);
         }
         if self.worker_threads > WORKER_THREADS_MAX {
             return wrong("worker_threads", "must be at most 1024");
         }
-        // The checks of these sections say if they lack [tls].
+        // The `[devices]` and `[mqtt]` checks report a missing `[tls]` themselves.
         let is_used = self.listen_tls.or(self.devices.listen_tls).or(self.mqtt.listen_tls).is_some();
         if self.listen_tls.is_some() && self.tls.is_none() || self.tls.is_some() && !is_used {
             return wrong(
                 "tls",
-                "listen_tls and [tls] belong together; devices.listen_tls and mqtt.listen_tls need [tls], too",
+                "listen_tls needs [tls], and [tls] needs listen_tls, devices.listen_tls or mqtt.listen_tls",
             );
         }
         if self.plaintext == self.node_tls.is_some() {
             return wrong(
                 "node_tls",
-                "either [node_tls] or plaintext = true, not both and not neither; `banyan certs` makes the files",
+                "set exactly one of [node_tls] and plaintext = true; `banyan certs` creates the files",
             );
         }
         shared.check_open_mode()?;
@@ -325,10 +325,10 @@ impl Config {
         {
             return wrong(
                 "credentials",
-                "there are none, nor tokens, nor tls.client_ca, and open is not set",
+                "no client can authenticate; set [[credentials]], tokens = true, tls.client_ca or open = true",
             );
         }
-        // The lists can be checked with the names of any SCL; the actual ones come with the shard map.
+        // Any SCL's names will do for validating the lists; the real ones arrive with the shard map.
         let scl = Scl {
             id: String::new(),
             base: "/m2m".to_owned(),
@@ -342,7 +342,7 @@ impl Config {
         if !self.open && is_plain_only && !self.plaintext_credentials {
             return wrong(
                 "plaintext_credentials",
-                "listen alone lets nobody prove who it is: set it, or listen_tls",
+                "no client can authenticate over listen without TLS; set listen_tls or plaintext_credentials = true",
             );
         }
         if self.public_uri.as_deref().is_some_and(|uri| !is_http_origin(uri)) {
@@ -351,7 +351,7 @@ impl Config {
         if !self.cors.origins.iter().all(|origin| is_origin(origin)) {
             return wrong(
                 "cors.origins",
-                "must be http(s)://host[:port] in lower case, with `:*` for any port, or `*`",
+                "must be http(s)://host[:port] in lowercase, with `:*` for any port, or `*`",
             );
         }
         self.devices.check(&shared)?;
@@ -391,7 +391,7 @@ impl Config {
         let mid = self.mid.check(&mut certificates)?;
         let people = self.console.people()?;
         if people.is_some() && self.admin.is_none() {
-            return wrong("console.people", "admin must be set, too");
+            return wrong("console.people", "admin must also be set");
         }
         let device_mapping = self.devices.read_mapping()?;
         let lwm2m_resources = read_resources(&self.coap)?;
@@ -426,10 +426,10 @@ impl Config {
             ("egress.timeout_max_ms", self.egress.timeout_max_ms),
         ];
         if let Some((setting, _)) = positive.into_iter().find(|(_, value)| *value == 0) {
-            return Err(ConfigError::Setting { setting, why: "must be more than 0" });
+            return Err(ConfigError::Setting { setting, why: "must be greater than 0" });
         }
         if limits.bodies_bytes_max < limits.body_bytes_max.saturating_add(1024) {
-            let why = "must leave room for one body of limits.body_bytes_max and 1 KiB";
+            let why = "must be at least limits.body_bytes_max plus 1 KiB";
             return Err(ConfigError::Setting { setting: "limits.bodies_bytes_max", why });
         }
         if limits.header_bytes_max < 8_192 {

@@ -1,8 +1,9 @@
 //! The edge: the tier that faces devices, applications and other SCLs. It identifies clients, forwards their requests to the
 //! cluster and delivers notifications. It holds no state that could be lost, so any edge can serve any request.
 //!
-//! This crate assembles an edge from `banyan-edge-core` and the protocol crates. [`config`] has the settings, and [`run`] starts
-//! and stops the parts. The listeners of ETSI M2M are here: `web` for applications, `mid` for other SCLs, `operator` for operators.
+//! This crate assembles an edge from `banyan-edge-core` and the protocol crates. [`config`] has the settings, and
+//! [`run`] starts and stops the parts. The ETSI M2M listeners are here: `web` for applications, `mid` for other SCLs,
+//! `operator` for operators.
 //!
 //! The edge makes no decision about the tree, and does not link Raft, actors or storage.
 

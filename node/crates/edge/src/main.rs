@@ -1,10 +1,10 @@
-//! `banyan-edge`: the same as `banyan edge`, without the code of nodes.
+//! `banyan-edge`: the same as `banyan edge`, without the node code.
 
 use banyan_edge::Arguments;
 use clap::{CommandFactory, FromArgMatches};
 use std::process::ExitCode;
 
-/// A create makes a few hundred allocations, which mimalloc does faster than glibc (docs/decisions/0006).
+/// A CREATE makes a few hundred allocations, which mimalloc handles faster than glibc (docs/decisions/0006).
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

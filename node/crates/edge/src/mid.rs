@@ -1,13 +1,13 @@
-//! Other SCLs over mId, with sessions (TS 102 690 clause 8): identification of the peer, its rights, and the end of its
-//! session.
+//! mId sessions with other SCLs (TS 102 690 clause 8): identification of the peer, its permissions, and session
+//! termination.
 //!
-//! In reading order: `keys` looks up the key for a handshake, `owners` the owner of a certificate, `sessions` has all
-//! open channels, `closures` ends them; `door` stands in front of the binding and answers `POST /m2m/bootstrap` and
-//! `POST /m2m/connection` (`creation`), `registry` identifies the SCL of a request.
+//! In reading order: `keys` looks up the key for a handshake and `owners` the owner of a certificate; `sessions` tracks
+//! all open channels and `closures` closes the revoked ones; `door` sits in front of the binding and handles
+//! `POST /m2m/bootstrap` and `POST /m2m/connection` (`creation`); `registry` identifies the SCL behind a request.
 //!
-//! Invariants: secrets leave this module only for a handshake; a session ends as soon as its key is closed, and a
-//! look-up that was under way at that time makes no session; a channel without a service connection can only be used to
-//! set one up.
+//! Invariants: secrets leave this module only for a handshake; a session closes as soon as its key is revoked, and a
+//! lookup that was in flight at that time creates no session; a channel without a service connection can only be used
+//! to set one up.
 
 mod closures;
 mod creation;
@@ -57,7 +57,7 @@ pub(crate) struct Mid {
 
 /// Parts that exist while the listeners are served.
 struct OpenMid {
-    /// For requests that come by a session, and for those of the listener without protection.
+    /// The services for requests in a session, and for those on the unprotected listener.
     by_session: Arc<CountingService<WebService>>,
     by_address: Arc<CountingService<WebService>>,
     /// `None` if no listener has sessions.

@@ -1,10 +1,10 @@
-//! Check of the limit of open files against the settings.
+//! Checks the open-file limit against the settings.
 
 pub use banyan_program::open_files::raise;
 
 use tracing::warn;
 
-/// Number of files apart from a listener's connections: streams to nodes, certificates, the operator's port.
+/// Number of file descriptors needed besides a listener's connections: streams to nodes, certificates, the admin port.
 const OTHERS: u64 = 512;
 
 /// Warns if the limit does not allow this many connections.
@@ -14,7 +14,7 @@ pub(crate) fn check(connections_max: usize) {
         warn!(
             connections_max,
             limit,
-            "limits.connections_max is more than the limit of open files allows: raise LimitNOFILE or ulimit -Hn"
+            "limits.connections_max exceeds what the open-file limit allows; raise LimitNOFILE or ulimit -Hn"
         );
     }
 }

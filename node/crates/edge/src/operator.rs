@@ -1,4 +1,4 @@
-//! The operator's listener: `/healthz` (the process runs), `/readyz` (it can answer requests), `/metrics`, and the
+//! The admin listener: `/healthz` (the process is running), `/readyz` (it can serve requests), `/metrics`, and the
 //! console, if there is one.
 
 mod console;
@@ -25,7 +25,7 @@ use std::sync::{
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-/// The listener `admin`. It stops after all others, so that operators see the end of an edge.
+/// The `admin` listener. It stops after all others, so that operators can observe the shutdown.
 pub(crate) struct Operator {
     settings: banyan_console::Config,
     port: Option<Port>,
@@ -37,7 +37,7 @@ pub(crate) struct Operator {
 }
 
 impl Operator {
-    /// `stopped`: cancelled when all other listeners have ended.
+    /// Binds the admin port. `stopped` is cancelled when all other listeners have stopped.
     pub(crate) fn bind(
         config: &Config,
         people: Option<People>,
@@ -97,13 +97,13 @@ struct Admin {
     metrics: Arc<Metrics>,
     program: Program,
     stop: CancellationToken,
-    /// True once requests are let in.
+    /// True once the edge accepts requests.
     is_open: Arc<AtomicBool>,
     console: Option<Console<Arc<OperatorDoor>>>,
 }
 
 impl Admin {
-    /// Returns the reason why requests cannot be answered at the moment; `None` if they can.
+    /// Returns the reason why the edge cannot serve requests at the moment; `None` if it can.
     fn not_ready(&self) -> Option<String> {
         if self.stop.is_cancelled() {
             return Some("stopping".to_owned());
@@ -113,7 +113,7 @@ impl Admin {
             let what = "no shard map yet, or no stream to any node";
             return Some(if why.is_empty() { what.to_owned() } else { format!("{what}: {why}") });
         }
-        (!self.is_open.load(Ordering::Acquire)).then(|| "requests are not let in: see the log".to_owned())
+        (!self.is_open.load(Ordering::Acquire)).then(|| "not accepting requests; see the log".to_owned())
     }
 
     fn metrics(&self, headers: &HeaderMap) -> Response {
@@ -124,7 +124,7 @@ impl Admin {
         let RenderedPage { content_type, text } = banyan_metrics::write(accept, move |page| {
             page.gauge(
                 "edge_ready",
-                "Whether requests are let in and a node can be asked.",
+                "Whether the edge accepts requests and can reach a node.",
                 u64::from(ready),
             )?;
             metrics.tell(page)?;
@@ -141,11 +141,11 @@ impl Service for Admin {
         if banyan_console::is_at(request.uri().path()) {
             return match &self.console {
                 Some(console) => console.call(request, peer).await,
-                None => page(StatusCode::NOT_FOUND, "there is no console: console.people is not set\n"),
+                None => page(StatusCode::NOT_FOUND, "the console is disabled; set console.people to enable it\n"),
             };
         }
         if !matches!(*request.method(), http::Method::GET | http::Method::HEAD) {
-            let mut response = page(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD\n");
+            let mut response = page(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD are allowed\n");
             response.headers_mut().insert(header::ALLOW, HeaderValue::from_static("GET, HEAD"));
             return response;
         }
@@ -156,7 +156,7 @@ impl Service for Admin {
                 Some(why) => page(StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),
             },
             "/metrics" => self.metrics(request.headers()),
-            _ => page(StatusCode::NOT_FOUND, "/healthz, /readyz or /metrics\n"),
+            _ => page(StatusCode::NOT_FOUND, "not found; use /healthz, /readyz or /metrics\n"),
         }
     }
 }

@@ -1,21 +1,21 @@
-//! The program around the edge, as which `banyan edge` and `banyan-edge` run: log, settings and exit code.
+//! The process entry point that `banyan edge` and `banyan-edge` share: logging, settings and exit code.
 
 use crate::{Arguments, Config, Edge};
 use banyan_http::ready;
 use banyan_program::{core_dumps, exit_reason, log_filter, log_lines, open_files, output, signals};
 use std::{error::Error, process::ExitCode};
 
-/// Target of this module's log lines, which filters and searches name.
+/// Target of this module's log lines, which filters and searches rely on.
 const TARGET: &str = "banyan_edge";
 
-/// Runs an edge until a signal stops it, or does what `--check`, `--print-config` or `--ready` asks for. Call it once
-/// for each process, outside of a runtime.
+/// Runs an edge until a signal stops it, or executes `--check`, `--print-config` or `--ready`. Call it once per
+/// process, outside a runtime.
 ///
-/// Returns 0 after a stop by signal, else says the reason and returns 1.
+/// Returns 0 after a shutdown by signal. On failure, reports the reason and returns 1.
 pub fn run(arguments: Arguments) -> ExitCode {
     log_lines::start(log_filter::directives("info"), arguments.log_json, log_lines::stderr);
     if let Some(problem) = log_filter::problem() {
-        tracing::error!(target: TARGET, problem, "RUST_LOG is not understood");
+        tracing::error!(target: TARGET, problem, "RUST_LOG is invalid");
     }
     core_dumps::off();
     open_files::raise();
@@ -28,7 +28,7 @@ pub fn run(arguments: Arguments) -> ExitCode {
                 exit_reason::print_always(&*failure);
             } else if log_json || !exit_reason::print(&*failure) {
                 let advice = exit_reason::advice(&*failure);
-                tracing::error!(target: TARGET, error = &*failure, advice, "banyan-edge ends");
+                tracing::error!(target: TARGET, error = &*failure, advice, "banyan-edge exiting");
             }
             ExitCode::FAILURE
         }
@@ -47,7 +47,7 @@ fn start(arguments: Arguments) -> Result<(), Box<dyn Error>> {
     }
     config.validate()?;
     if check {
-        return Ok(output::print("settings are sound\n")?);
+        return Ok(output::print("settings are valid\n")?);
     }
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     if config.worker_threads > 0 {

@@ -1,4 +1,4 @@
-//! Starts and stops an edge: ports are bound after all checks, and requests are let in once the cluster is found.
+//! Starts and stops an edge: ports are bound after all checks, and requests are accepted once the cluster is known.
 
 use crate::{
     Config,
@@ -40,7 +40,7 @@ use tokio::{task::JoinSet, time::timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::{error, info, warn};
 
-/// Delay of the first warning that no node answers, and the longest interval between later ones.
+/// Delay before the first warning that no node responds, and the maximum interval between later ones.
 const SILENCE_FIRST: Duration = Duration::from_secs(5);
 const SILENCE_MAX: Duration = Duration::from_secs(300);
 
@@ -61,7 +61,7 @@ pub struct Addresses {
 pub struct Edge {
     config: Config,
     validated: ValidatedConfig,
-    /// By the names of their settings.
+    /// Listener addresses, by setting name.
     addresses: HashMap<&'static str, SocketAddr>,
     inbound: Vec<Box<dyn Inbound>>,
     operator: Operator,
@@ -73,23 +73,25 @@ pub struct Edge {
 
 /// An edge that serves until [`EdgeTasks::stop`].
 struct EdgeTasks {
-    /// Stops the tasks that parts have started themselves, too, if nobody calls [`EdgeTasks::stop`].
+    /// Cancels on drop, so that the tasks that parts spawned themselves stop even if [`EdgeTasks::stop`] is never
+    /// called.
     stop: DropGuard,
     tasks: JoinSet<()>,
-    /// Cancelled when `tasks` have ended.
+    /// Cancelled when `tasks` have finished.
     stopped: CancellationToken,
     operator: JoinSet<()>,
     drain_timeout: Duration,
 }
 
-/// Checks the settings, binds the ports, and serves until `shutdown` resolves and the requests in flight have ended.
+/// Validates the settings, binds the ports, and serves until `shutdown` resolves and the requests in flight have
+/// completed.
 pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(), StartError> {
     Edge::bind(config).await?.serve(shutdown).await
 }
 
 impl Edge {
     /// Checks the settings, then binds the ports.
-    // The async functions of an edge are boxed, so that they are compiled once here and not again in each program.
+    // The edge's async functions are boxed, so that they are compiled once here and not again in each binary.
     pub fn bind(config: Config) -> BoxFuture<'static, Result<Edge, StartError>> {
         Box::pin(Edge::bind_ports(config))
     }
@@ -128,7 +130,7 @@ impl Edge {
         })
     }
 
-    /// Sends all requests to the authorities that the uplink covers through it.
+    /// Routes all requests for the authorities that the uplink covers through the uplink.
     #[must_use]
     pub fn with_uplink(self, uplink: Arc<dyn Uplink>) -> Edge {
         Edge { uplink: Some(uplink), ..self }
@@ -140,7 +142,7 @@ impl Edge {
         Edge { authorities, ..self }
     }
 
-    /// Returns the addresses of its listeners.
+    /// Returns the listener addresses.
     pub fn addresses(&self) -> Addresses {
         let address = |setting| self.addresses.get(setting).copied();
         Addresses {
@@ -159,28 +161,28 @@ impl Edge {
         self.addresses.iter().map(|(setting, address)| (*setting, *address))
     }
 
-    /// Returns the address at which it takes managed devices over plain HTTP.
+    /// Returns the address of the plain HTTP listener for managed devices.
     pub fn devices_address(&self) -> Option<SocketAddr> {
         self.addresses.get("devices.listen").copied()
     }
 
-    /// Returns the address at which it takes plain MQTT.
+    /// Returns the address of the plain MQTT listener.
     pub fn mqtt_address(&self) -> Option<SocketAddr> {
         self.addresses.get("mqtt.listen").copied()
     }
 
-    /// Returns the address at which it takes plain CoAP over UDP.
+    /// Returns the address of the plain CoAP listener (UDP).
     pub fn coap_address(&self) -> Option<SocketAddr> {
         self.addresses.get("coap.listen").copied()
     }
 
-    /// Returns its metrics, for programs that serve them on a page of their own.
+    /// Returns the edge's metrics, for processes that serve them on their own page.
     pub fn metrics(&self) -> Arc<Metrics> {
         Arc::clone(&self.metrics)
     }
 
-    /// Serves until `shutdown` resolves. Then it accepts no more connections, lets requests and deliveries in flight
-    /// end (for at most `drain_timeout_ms`), closes the egress streams and finally the admin port.
+    /// Serves until `shutdown` resolves. The edge then stops accepting connections, drains requests and deliveries in
+    /// flight (for at most `drain_timeout_ms`), closes the egress streams and finally the admin port.
     pub async fn serve(self, shutdown: impl Future<Output = ()>) -> Result<(), StartError> {
         let tasks = self.start()?;
         shutdown.await;
@@ -195,11 +197,11 @@ impl Edge {
             config, validated, mut inbound, mut operator, stopped, uplink, authorities, metrics, ..
         } = self;
         if config.open {
-            warn!("OPEN MODE: every client is believed to be whoever it says it is");
+            warn!("OPEN MODE: clients are not authenticated and can claim any identity");
         }
         if config.mid.listens() && !config.open && config.mid.links == LinkSetting::Any {
             warn!(
-                "mid.links is \"any\": an SCL may register the address of one that is not registered here yet"
+                "mid.links is \"any\": an SCL may register the address of another SCL that has not registered here yet"
             );
         }
         let client = Client::new(validated.client).map_err(ConfigError::from)?;
@@ -280,7 +282,7 @@ impl EdgeTasks {
 async fn join(tasks: &mut JoinSet<()>) {
     while let Some(result) = tasks.join_next().await {
         if let Err(failure) = result {
-            error!(%failure, "a part of the edge failed");
+            error!(%failure, "an edge task failed");
         }
     }
 }
@@ -294,7 +296,8 @@ struct Startup {
     addresses: Addresses,
 }
 
-/// Waits for the first shard map, which has the names of the SCL; then lets requests in and starts the egress streams.
+/// Waits for the first shard map, which contains the SCL's names; then starts accepting requests and opens the egress
+/// streams.
 async fn let_requests_in(startup: Startup) {
     let Startup { config, edge, mut inbound, uplink, addresses } = startup;
     let EdgeContext { config: shared, guard, client, metrics, .. } = &edge;
@@ -311,7 +314,7 @@ async fn let_requests_in(startup: Startup) {
         Ok(identity) => identity,
         // The credentials were valid when the edge started. If they are not valid with the actual names, the edge never
         // becomes ready.
-        Err(failure) => return error!(error = &failure as &dyn std::error::Error, "credentials"),
+        Err(failure) => return error!(error = &failure as &dyn std::error::Error, "the credentials are invalid for this cluster"),
     };
     tokio::spawn(
         edge.stop.clone().run_until_cancelled_owned(Arc::clone(guard).follow_credentials(scl.clone())),
@@ -338,9 +341,9 @@ async fn let_requests_in(startup: Startup) {
         unreached: Arc::clone(&unreached),
         text_content: config.text_content,
     };
-    info!(scl = %scl.id, base = %scl.base, %public_uri, "cluster found");
+    info!(scl = %scl.id, base = %scl.base, %public_uri, "connected to the cluster");
     if config.mid.listens() && !config.open && scl.authorities.is_empty() {
-        warn!("the cluster has no authorities: addresses of other SCLs look like its own");
+        warn!("the cluster has no `authorities`, so addresses of other SCLs are treated as local");
     }
     let mut cluster =
         ClusterContext::new(binding_config(&config, scl), identity, public_uri, &sender, forwarder);
@@ -356,14 +359,14 @@ async fn let_requests_in(startup: Startup) {
     }
 }
 
-/// Warns at growing intervals that no node has answered.
+/// Warns at increasing intervals that no node has responded.
 async fn warn_of_silence(nodes: &[String], client: &Client) -> Infallible {
     let mut pause = SILENCE_FIRST;
     let failure = client.failure();
     loop {
         tokio::time::sleep(pause).await;
         let why = failure.borrow().clone();
-        warn!(nodes = nodes.join(" "), why, "no node answers: requests are refused until one does");
+        warn!(nodes = nodes.join(" "), why, "no node responds; requests are rejected until one does");
         pause = (2 * pause).min(SILENCE_MAX);
     }
 }
@@ -377,7 +380,7 @@ fn binding_config(config: &Config, scl: Scl) -> binding::Config {
     settings.plain_forms = config.plain_forms;
     settings.bodies_bytes_max = config.limits.bodies_bytes_max;
     settings.body_rate_min = config.limits.body_rate_min;
-    // A comment also keeps this edge from closing the connection as idle.
+    // A keep-alive comment also prevents this edge from closing the connection as idle.
     settings.comment_interval = settings.comment_interval.min(millis(config.limits.idle_timeout_ms) / 2);
     settings
 }
@@ -389,7 +392,7 @@ fn public_uri(config: &Config, scl: &Scl, addresses: Addresses) -> String {
     if let Some(authority) = scl.authorities.first() {
         return format!("http://{authority}");
     }
-    // `0.0.0.0` cannot be called. Without a usable address, notifications contain paths.
+    // `0.0.0.0` is not reachable. Without a usable address, notifications contain only paths.
     let specific = |address: Option<SocketAddr>| address.filter(|address| !address.ip().is_unspecified());
     match (specific(addresses.http), specific(addresses.https)) {
         (Some(http), _) => format!("http://{http}"),

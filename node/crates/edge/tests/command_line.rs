@@ -1,4 +1,4 @@
-//! Output of the program for people who check its settings, also where no terminal is.
+//! Output of `--check`, including when there is no terminal.
 
 #![allow(clippy::unwrap_used)]
 
@@ -14,8 +14,8 @@ fn check(variables: &[(&str, &str)]) -> (bool, String, String) {
 }
 
 #[test]
-fn a_wrong_value_is_refused_and_a_name_that_is_no_setting_is_ignored() {
-    let sound = "settings are sound\n".to_owned();
+fn an_invalid_value_is_rejected_and_an_unknown_variable_is_ignored() {
+    let sound = "settings are valid\n".to_owned();
     assert_eq!(
         check(&[("BANYAN_EDGE_LIMITS__BODY_BYTES_MAX", "8 MiB")]),
         (true, sound.clone(), String::new())

@@ -1,6 +1,6 @@
 #![no_main]
 
-#[allow(dead_code, reason = "the check of the other target")]
+#[allow(dead_code, reason = "used by the other target")]
 #[path = "../../../coap/tests/it/protocol/readers.rs"]
 mod readers;
 

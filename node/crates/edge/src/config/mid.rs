@@ -12,45 +12,47 @@ use std::{
     sync::Arc,
 };
 
-/// Sessions of other SCLs (TS 102 690 clause 8). Only configured listeners are opened.
+/// Settings for sessions with other SCLs (TS 102 690 clause 8). Only configured listeners are opened.
 #[derive(Clone, Debug, Deserialize, Serialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct Mid {
-    /// TLS with pre-shared keys, Kmr or Kmc; usually port 8445.
+    /// Listener for TLS with pre-shared keys (Kmr or Kmc); usually port 8445.
     pub listen_psk: Option<SocketAddr>,
-    /// Bootstrap by device certificates; usually port 8444. Needs the certificate files.
+    /// Listener for bootstrapping with device certificates; usually port 8444. Needs the certificate files.
     pub listen_bootstrap: Option<SocketAddr>,
-    /// Service connections by device certificates, which strict ETSI does not have. Needs the certificate files.
+    /// Listener for service connections with device certificates, an extension to ETSI M2M. Needs the certificate
+    /// files.
     pub listen_tls: Option<SocketAddr>,
-    /// Listener without any protection, for a network that provides it. Needs a specific address, and
+    /// Listener without any protection, for a network that is already secure. Needs a specific address and
     /// `i_trust_this_network`.
     pub listen_plain: Option<SocketAddr>,
-    /// Accepts that anyone who can send from an address in `plain` is taken for its SCL. Default false.
+    /// Confirms that anyone who can send from an address in `plain` is trusted as that address's SCL. Default false.
     pub i_trust_this_network: bool,
-    /// Offers the weakest suite to peers that have nothing better. Default false.
+    /// Offers the weakest cipher suite to peers that support nothing better. Default false.
     pub legacy_psk: bool,
-    /// Certificate chain of this edge on `listen_bootstrap` and `listen_tls`, PEM.
+    /// Certificate chain of this edge on `listen_bootstrap` and `listen_tls`, in PEM format.
     pub certificate: Option<PathBuf>,
-    /// Its private key.
+    /// Private key for the certificate.
     pub key: Option<PathBuf>,
     /// CA certificates for device certificates.
     pub device_ca: Option<PathBuf>,
     /// Revocation lists for device certificates.
     pub device_crl: Option<PathBuf>,
-    /// Time limit for a session. Default 86,400.
+    /// Maximum lifetime of a session. Default 86,400.
     pub max_session_age_s: u64,
-    /// securitymIdFlags, 16 bits: the protection of mId here. Default 2: the channel, by TLS.
+    /// securitymIdFlags (16 bits), which specify how mId is protected. Default 2: channel security with TLS.
     pub flags: u16,
-    /// Requires integrityValResults in registrations. Default `ignore`.
+    /// Whether registrations must include integrityValResults: `ignore` or `require`. Default `ignore`.
     pub ival: Ival,
-    /// Maximum difference between their secureTimeStamp and the present. Default: any. Needs `ival = "require"`.
+    /// Maximum difference between secureTimeStamp in integrityValResults and the current time. Default: unlimited.
+    /// Needs `ival = "require"`.
     pub ival_fresh_s: Option<u32>,
     /// Mask of the bits in ivalResults that must be 0. Default 0. Needs `ival = "require"`.
     pub ival_mask: u64,
-    /// The `link` that an SCL may register. Requests below that address go to this SCL, and rights are read there.
-    /// Default `any`: one that no other SCL has registered.
+    /// Which `link` an SCL may register. Requests below that address are routed to that SCL, and permissions are read
+    /// from there. Default `any`: any link that no other SCL has registered.
     pub links: LinkSetting,
-    /// Nodes whose certificates do not contain their id.
+    /// M2M nodes whose certificates do not contain their id.
     pub nodes: Vec<NodeOfCertificate>,
     /// The SCLs behind `listen_plain`.
     pub plain: Vec<SclOfAddress>,
@@ -73,8 +75,8 @@ pub enum LinkSetting {
     /// Any address that no other SCL has registered.
     #[default]
     Any,
-    /// An address whose host is the sclId, alone or followed by a domain, the address from which the SCL connects, or a
-    /// name in its certificate.
+    /// An address whose host is one of: the sclId, alone or followed by a domain; the SCL's source address; a name in
+    /// its certificate.
     Own,
 }
 
@@ -94,7 +96,7 @@ pub struct NodeOfCertificate {
 pub struct SclOfAddress {
     /// Address from which the SCL connects.
     pub source: IpAddr,
-    /// Its sclId.
+    /// The sclId.
     pub scl: String,
 }
 
@@ -123,7 +125,7 @@ impl Default for Mid {
     }
 }
 
-/// The checked settings of mId.
+/// The validated mId settings.
 #[derive(Default)]
 pub(crate) struct ValidatedMid {
     /// TLS for `listen_bootstrap` and for `listen_tls`.
@@ -134,7 +136,7 @@ pub(crate) struct ValidatedMid {
 }
 
 impl Mid {
-    /// True if any listener for mId is set.
+    /// Returns true if any mId listener is configured.
     pub(crate) fn listens(&self) -> bool {
         self.has_sessions() || self.listen_plain.is_some()
     }
@@ -148,20 +150,20 @@ impl Mid {
         let wrong = |setting, why| Err(ConfigError::Setting { setting, why });
         if let Some(address) = self.listen_plain {
             if address.ip().is_unspecified() {
-                return wrong("mid.listen_plain", "plaintext mId on every address of the machine: name one");
+                return wrong("mid.listen_plain", "plaintext mId on a wildcard address is not allowed; use a specific address");
             }
             if !self.i_trust_this_network {
                 return wrong("mid.listen_plain", "plaintext mId needs mid.i_trust_this_network = true");
             }
         }
         if self.listen_plain.is_some() == self.plain.is_empty() {
-            return wrong("mid.plain", "mid.listen_plain and [[mid.plain]] belong together");
+            return wrong("mid.plain", "mid.listen_plain and [[mid.plain]] must be set together");
         }
         if self.max_session_age_s == 0 {
-            return wrong("mid.max_session_age_s", "must be more than 0");
+            return wrong("mid.max_session_age_s", "must be greater than 0");
         }
         if self.ival == Ival::Ignore && (self.ival_fresh_s.is_some() || self.ival_mask != 0) {
-            return wrong("mid.ival", "must be \"require\" for mid.ival_fresh_s or mid.ival_mask");
+            return wrong("mid.ival", "must be \"require\" if mid.ival_fresh_s or mid.ival_mask is set");
         }
         let mut nodes = HashMap::new();
         for NodeOfCertificate { serial, node } in &self.nodes {
@@ -169,19 +171,19 @@ impl Mid {
             let serial = serial.trim_start_matches('0');
             let is_hex = !serial.is_empty() && serial.bytes().all(|digit| digit.is_ascii_hexdigit());
             let Some(node) = M2mNodeId::parse(node).filter(|_| is_hex) else {
-                return wrong("mid.nodes", "serial is hexadecimal, node 32 hexadecimal digits");
+                return wrong("mid.nodes", "`serial` must be hexadecimal, and `node` must be 32 hexadecimal digits");
             };
             if nodes.insert(serial.to_owned(), node).is_some() {
-                return wrong("mid.nodes", "a serial number stands twice");
+                return wrong("mid.nodes", "a serial number is listed twice");
             }
         }
         let mut sources = HashMap::new();
         for SclOfAddress { source, scl } in &self.plain {
             if scl.is_empty() || scl.contains('/') {
-                return wrong("mid.plain", "scl is an sclId");
+                return wrong("mid.plain", "`scl` must be an sclId: not empty, and without `/`");
             }
             if sources.insert(source.to_canonical(), scl.clone()).is_some() {
-                return wrong("mid.plain", "an address stands twice");
+                return wrong("mid.plain", "a source address is listed twice");
             }
         }
         let certificate_listener = self.listen_bootstrap.or(self.listen_tls);
@@ -216,7 +218,7 @@ impl Mid {
             (self.certificate.clone(), self.key.clone(), self.device_ca.clone())
         else {
             let why =
-                "mid.certificate, mid.key and mid.device_ca are needed by listen_bootstrap and listen_tls";
+                "mid.listen_bootstrap and mid.listen_tls need mid.certificate, mid.key and mid.device_ca";
             return Err(ConfigError::Setting { setting: "mid.device_ca", why });
         };
         let devices = ClientFiles { roots, revoked: self.device_crl.clone() };

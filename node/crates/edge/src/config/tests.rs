@@ -1,4 +1,4 @@
-//! Settings as an operator writes them, and the messages for wrong ones.
+//! Settings as an operator writes them, and the error messages for invalid ones.
 
 use super::*;
 use banyan_program::error_chain::with_causes;
@@ -15,7 +15,7 @@ fn check(text: &str) -> Result<(), String> {
 }
 
 #[test]
-fn the_smallest_configurations_that_work() {
+fn minimal_configurations_are_valid() {
     assert_eq!(check(&format!("{SOUND}open = true")), Ok(()));
     let credentials = "[[credentials]]\nuser = \"u\"\npassword = \"p\"\nentity = \"/m2m/applications/a\"\n\
                        [[credentials]]\ntoken = \"t\"\nentity = \"/m2m/scls/s\"";
@@ -27,14 +27,14 @@ fn the_smallest_configurations_that_work() {
 }
 
 #[test]
-fn a_wrong_setting_is_named() {
+fn the_error_names_the_invalid_setting() {
     for (text, said) in [
         ("nodes = [\"127.0.0.1:7000\"]\nplaintext = true\nopen = true", "listen: "),
         ("listen = \"127.0.0.1:0\"\nplaintext = true\nopen = true", "nodes"),
-        ("listen = \"127.0.0.1:0\"\nnodes = [\"h:1\"]\nopen = true", "node_tls: either"),
+        ("listen = \"127.0.0.1:0\"\nnodes = [\"h:1\"]\nopen = true", "node_tls: set exactly one"),
         ("listen = \"nowhere\"", "invalid socket address"),
-        (&format!("{SOUND}tokens = false"), "credentials: there are none"),
-        (SOUND, "plaintext_credentials: listen alone"),
+        (&format!("{SOUND}tokens = false"), "credentials: no client can authenticate"),
+        (SOUND, "plaintext_credentials: no client can authenticate over listen"),
         (&format!("{SOUND}open = true\n[onem2m]\nname = \"cse/in\""), "onem2m.name: begins with"),
         (
             &format!("{SOUND}plaintext_credentials = true\n[onem2m]\nwithout_rights = true"),
@@ -42,17 +42,17 @@ fn a_wrong_setting_is_named() {
         ),
         (
             &format!("{SOUND}open = true\n[[credentials]]\ntoken = \"t\"\nentity = \"e\""),
-            "credentials: either",
+            "credentials: set either",
         ),
         (&format!("{SOUND}[[credentials]]\ncertificate = \"c\"\nentity = \"e\""), "needs tls.client_ca"),
         (&format!("{SOUND}open = true\ncolour = \"red\""), "unknown field `colour`"),
         (&format!("{SOUND}open = true\n[limits]\ncolour = 1"), "unknown field `colour`"),
         (&format!("{SOUND}open = true\n[limits]\nheader_bytes_max = 100"), "limits.header_bytes_max"),
         (&format!("{SOUND}open = true\n[limits]\nbodies_bytes_max = 100"), "limits.bodies_bytes_max"),
-        (&format!("{SOUND}open = true\nrequest_timeout_ms = 0"), "request_timeout_ms: must be more than 0"),
+        (&format!("{SOUND}open = true\nrequest_timeout_ms = 0"), "request_timeout_ms: must be greater than 0"),
         (&format!("{SOUND}open = true\npublic_uri = \"nscl.example.com\""), "public_uri"),
         (&format!("{SOUND}open = true\npublic_uri = \"http://h/m2m\""), "public_uri"),
-        (&format!("{SOUND}open = true\nlisten_tls = \"127.0.0.1:0\""), "tls: listen_tls and [tls]"),
+        (&format!("{SOUND}open = true\nlisten_tls = \"127.0.0.1:0\""), "tls: listen_tls needs [tls]"),
         (
             &format!(
                 "{SOUND}open = true\nlisten_tls = \"127.0.0.1:0\"\n[tls]\ncertificate = \"c\"\nkey = \"k\"\nclient_crl = \"r\""
@@ -71,7 +71,7 @@ fn a_wrong_setting_is_named() {
         (&format!("{SOUND}open = true\n[mid]\nlisten_plain = \"127.0.0.1:0\""), "mid.i_trust_this_network"),
         (
             &format!("{SOUND}open = true\n[mid]\nlisten_plain = \"0.0.0.0:0\"\ni_trust_this_network = true"),
-            "mid.listen_plain: plaintext mId on every address",
+            "mid.listen_plain: plaintext mId on a wildcard address",
         ),
         (
             &format!(
@@ -98,7 +98,7 @@ fn a_wrong_setting_is_named() {
         (&format!("{SOUND}open = true\n[mid]\nmax_session_age_s = 0"), "mid.max_session_age_s"),
         (
             &format!("{SOUND}open = true\n[[mid.nodes]]\nserial = \"0a\"\nnode = \"07\""),
-            "mid.nodes: serial is hexadecimal",
+            "mid.nodes: `serial` must be hexadecimal",
         ),
         (
             &format!("{SOUND}open = true\n[console]\npeople = \"/absent.toml\""),
@@ -112,7 +112,7 @@ fn a_wrong_setting_is_named() {
         ),
         (
             &format!("{SOUND}plaintext_credentials = true\n[[credentials]]\nuser = \"u\"\nentity = \"e\""),
-            "credentials: each has",
+            "credentials: each entry needs",
         ),
         (
             &format!("{SOUND}plaintext_credentials = true\n[[credentials]]\ntoken = \"\"\nentity = \"e\""),
@@ -125,7 +125,7 @@ fn a_wrong_setting_is_named() {
 }
 
 #[test]
-fn a_file_of_credentials_is_checked_as_the_settings_are_and_named() {
+fn a_credentials_file_is_validated_like_the_settings_and_named_in_errors() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("more.toml");
     let settings =
@@ -141,9 +141,9 @@ fn a_file_of_credentials_is_checked_as_the_settings_are_and_named() {
     for (text, said) in [
         (
             "[[credentials]]\ntoken = \"hush\"\nentity = \"e\"\ncolour = \"hush\"",
-            ", line 4: not [[credentials]]",
+            ", line 4: invalid syntax or key; expected [[credentials]]",
         ),
-        ("[[credentials]]\nentity = \"e\"\npassword = hush", ", line 3: not [[credentials]]"),
+        ("[[credentials]]\nentity = \"e\"\npassword = hush", ", line 3: invalid syntax or key; expected [[credentials]]"),
         (
             "[[credentials]]\ntoken = \"hush\"\nentity = \"e\"\n\n[[credentials]]\nuser = \"meter\"\nentity = \"e\"",
             ":5: credential 2 (user \"meter\"): `password` is missing",
@@ -153,7 +153,7 @@ fn a_file_of_credentials_is_checked_as_the_settings_are_and_named() {
             "[[coap.keys]]\nidentity = \"m\"\nkey = \"hush\"",
             ":1: key 1 (identity \"m\"): `entity` is missing",
         ),
-        ("listen = \"127.0.0.1:0\"", ", line 1: not [[credentials]]"),
+        ("listen = \"127.0.0.1:0\"", ", line 1: invalid syntax or key; expected [[credentials]]"),
         ("[[credentials]]\ntoken = \"\"\nentity = \"e\"", ": credentials: credential 1: token is empty"),
         (
             "[[credentials]]\nuser = \"u\"\npassword = \"hush\"\nentity = \"e\"",
@@ -173,13 +173,13 @@ fn a_file_of_credentials_is_checked_as_the_settings_are_and_named() {
     let mut open: Config = toml::from_str(&format!("{SOUND}open = true")).unwrap();
     fs::write(&file, "[[credentials]]\ntoken = \"t\"\nentity = \"/m2m\"").unwrap();
     open.further = Some(FurtherCredentials::read(&file).unwrap());
-    assert!(with_causes(&open.validate().unwrap_err()).starts_with("credentials: either"));
+    assert!(with_causes(&open.validate().unwrap_err()).starts_with("credentials: set either"));
     let missing = FurtherCredentials::read(&folder.path().join("none")).unwrap_err();
     assert!(with_causes(&missing).contains("none: No such file"), "{missing}");
 }
 
 #[test]
-fn the_nearest_setting_is_named() {
+fn a_misspelled_setting_gets_a_suggestion() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("edge.toml");
     fs::write(&file, "[limits]\nconections_max = 5").unwrap();

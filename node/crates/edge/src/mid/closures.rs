@@ -1,4 +1,4 @@
-//! Ends the sessions of revoked keys.
+//! Closes the sessions of revoked keys.
 
 use super::{Keys, Sessions};
 use banyan_client::keys::{Closure, Closures};
@@ -8,10 +8,10 @@ use std::sync::Arc;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-/// Limit of identities that are looked up again at once.
+/// Maximum number of identities that are rechecked concurrently.
 const LOOKUPS_MAX: usize = 32;
 
-/// Sessions, and the cached keys for further ones.
+/// The open sessions, and the cached keys for new ones.
 pub(super) struct MidSessions {
     pub(super) sessions: Arc<Sessions>,
     pub(super) keys: Arc<Keys>,
@@ -36,7 +36,7 @@ impl MidSessions {
             info!(closed = closures.len(), ended, "sessions closed");
         }
         if everything {
-            warn!("what was closed is not known any more: every session's key is looked up again");
+            warn!("revocations may have been missed; rechecking the keys of all sessions");
             let identities = sessions.expire_unknown();
             keys.forget();
             stream::iter(identities)

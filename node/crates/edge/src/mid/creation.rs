@@ -1,5 +1,5 @@
-//! Creates what a channel can create once: a root key by bootstrap, or a service connection
-//! (docs/standard/security.md 3.1 and 4).
+//! Creates a root key by bootstrap, or a service connection. A channel can do so only once (docs/standard/security.md
+//! 3.1 and 4).
 
 use super::Sessions;
 use banyan_client::{Client, RequestError};
@@ -23,14 +23,14 @@ pub(crate) async fn bootstrap(
         return Err(refuse(StatusCode::Forbidden, "a bootstrap needs a certificate"));
     };
     let creation =
-        session.make().ok_or_else(|| refuse(StatusCode::Conflict, "this channel has made its root key"))?;
+        session.make().ok_or_else(|| refuse(StatusCode::Conflict, "this channel has already created a root key"))?;
     let source = peer.address.to_string();
     let deadline = Instant::now() + KEYS_TIMEOUT;
     let answer =
         client.bootstrap(session.node, session.exporter.expose(), certificate, &source, deadline).await;
     let answer = answer.map_err(|failure| failure_answer("bootstrap", session, &failure))?;
     creation.made();
-    info!(node = %session.node, index = answer.index, "a node bootstrapped");
+    info!(node = %session.node, index = answer.index, "M2M node bootstrapped");
     let mut fields = vec![
         ("securityM2MNodeId", hex(session.node.0.to_vec())),
         ("securityKmrIndex", Value::Long(answer.index.into())),
@@ -56,12 +56,12 @@ pub(crate) async fn connection(
         KeyRef::Kmr { index, .. } => Some(index),
         KeyRef::Certificate(_) => None,
         KeyRef::Kmc { .. } => {
-            return Err(refuse(StatusCode::Conflict, "this channel belongs to a service connection"));
+            return Err(refuse(StatusCode::Conflict, "this channel already belongs to a service connection"));
         }
     };
     let creation = session
         .make()
-        .ok_or_else(|| refuse(StatusCode::Conflict, "this channel has its service connection"))?;
+        .ok_or_else(|| refuse(StatusCode::Conflict, "this channel has already created a service connection"))?;
     let epoch = sessions.epoch();
     let source = peer.address.to_string();
     let deadline = Instant::now() + KEYS_TIMEOUT;
@@ -70,13 +70,13 @@ pub(crate) async fn connection(
     let answer = answer.map_err(|failure| failure_answer("service connection", session, &failure))?;
     let key = KeyRef::Kmc { connection: answer.connection, index: answer.index };
     if !sessions.add_connection_key(session, key, answer.expires, epoch) {
-        // This session's key may have been closed meanwhile. The node tries again, if it still may.
-        return Err(try_again("something was closed meanwhile"));
+        // This session's key may have been revoked in the meantime. The M2M node retries if it is still authorized.
+        return Err(try_again("a revocation arrived during the request; retry"));
     }
     let connection = Connection { id: answer.connection, index: answer.index };
     session.connected(connection, answer.scl.clone());
     creation.made();
-    info!(node = %session.node, scl = %answer.scl, "service connection");
+    info!(node = %session.node, scl = %answer.scl, "service connection established");
     let fields = vec![
         ("securityConnectionId", Value::Long(answer.connection.cast_signed())),
         ("securityKmcIndex", Value::Long(answer.index.into())),
@@ -92,11 +92,11 @@ fn hex(octets: Vec<u8>) -> Value {
     Value::Binary { content_type: None, bytes: Bytes::from(octets) }
 }
 
-/// Returns the refusal. Its reason is only in the log and the audit log, not in the answer.
+/// Returns the error response. The reason appears only in the log and the audit log, not in the response.
 fn failure_answer(what: &str, session: &Session, failure: &RequestError) -> Box<ResponsePrimitive> {
-    warn!(node = %session.node, key = %session.key, %failure, "{what} refused");
+    warn!(node = %session.node, key = %session.key, %failure, "{what} rejected");
     match failure {
-        RequestError::Refused(_) => refuse(StatusCode::Forbidden, "the node or its key is not accepted"),
+        RequestError::Refused(_) => refuse(StatusCode::Forbidden, "the M2M node or its key is not accepted"),
         other => Box::new(other.response()),
     }
 }

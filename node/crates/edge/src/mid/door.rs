@@ -1,4 +1,4 @@
-//! Services in front of the binding on mId.
+//! The handlers in front of the binding on mId.
 
 use super::{NetworkRegistry, Sessions, creation};
 use banyan_client::Client;
@@ -19,7 +19,7 @@ use std::{collections::HashMap, net::IpAddr, sync::Arc, time::Duration};
 const BOOTSTRAP: &str = "/m2m/bootstrap";
 const CONNECTION: &str = "/m2m/connection";
 
-/// Service of the bootstrap listener: one resource with one method.
+/// Handler for the bootstrap listener: one resource with one method.
 pub(super) struct BootstrapDoor {
     pub(super) guard: Arc<Guard>,
     pub(super) client: Client,
@@ -44,7 +44,7 @@ impl Service for BootstrapDoor {
     }
 }
 
-/// Service of a listener for mId: sets up the service connection, then passes requests to the binding.
+/// Handler for an mId listener: sets up the service connection, then passes requests to the binding.
 pub(super) struct MidDoor {
     pub(super) guard: Arc<Guard>,
     pub(super) binding: Arc<CountingService<WebService>>,
@@ -80,11 +80,11 @@ impl Service for MidDoor {
                 return head.write(answer);
             }
             Some(session) if session.connection().is_none() => {
-                let why = "this channel has no service connection yet: POST /m2m/connection first";
+                let why = "this channel has no service connection yet; POST /m2m/connection first";
                 return refuse(StatusCode::Forbidden, why);
             }
             Some(session) => session.scl().map(str::to_owned),
-            None if is_connection => return refuse(StatusCode::NotFound, "there is no secure channel here"),
+            None if is_connection => return refuse(StatusCode::NotFound, "this listener has no secure channel, so it has no service connections"),
             None => NetworkRegistry::scl_of(&self.sources, peer),
         };
         // The registered `link` is needed only for an absolute address outside this SCL.
@@ -98,8 +98,8 @@ impl Service for MidDoor {
     }
 }
 
-/// Counts a request that creates a key, which does not pass through the binding. A node without an sclId is an identity of
-/// its own.
+/// Applies the rate limits to a request that creates a key, since it bypasses the binding. An M2M node without an sclId
+/// counts as its own identity.
 fn count(guard: &Guard, client: &Client, peer: &Peer) -> Result<(), Box<ResponsePrimitive>> {
     guard.count_source(peer.address)?;
     let map = client.map().borrow().clone();
@@ -145,7 +145,7 @@ impl Head {
         *response.status_mut() = http_status(status);
         let headers = response.headers_mut();
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(self.format.media_type()));
-        // The answer is for this channel only.
+        // The response is valid for this channel only.
         headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
         if let Some(millis) = refusal.as_ref().and_then(|refusal| refusal.retry_after_ms) {
             headers.insert(header::RETRY_AFTER, HeaderValue::from(millis.div_ceil(1_000).max(1)));
@@ -165,7 +165,7 @@ fn format(headers: &HeaderMap) -> Format {
 }
 
 fn only_post() -> Box<ResponsePrimitive> {
-    let mut refusal = Refusal::new(StatusCode::MethodNotAllowed, "method: only POST");
+    let mut refusal = Refusal::new(StatusCode::MethodNotAllowed, "method: only POST is allowed");
     refusal.allow = vec![Method::Create];
     Box::new(refusal.into())
 }

@@ -1,11 +1,11 @@
-//! Looks up the key of an identity for a handshake, in the cache or at the keys' group.
+//! Looks up an identity's key for a handshake, in the cache or in the key group.
 //!
-//! A known key is cached for a minute at most, and the absence of a key for five seconds, so that neither reconnecting
-//! gateways nor guessed identities cause a question each time. Closed keys leave the cache at once (`closures`); while
-//! this edge gets no closures, cached keys are not used. Simultaneous handshakes with the same identity cause one
-//! question; the audit log has the address of the first.
+//! A known key is cached for at most a minute, and the absence of a key for five seconds, so that neither reconnecting
+//! gateways nor guessed identities cause a query each time. Revoked keys are evicted immediately (`closures`); while
+//! this edge receives no revocation updates, cached keys are not used. Concurrent handshakes with the same identity
+//! share one query; the audit log records the address of the first.
 //!
-//! Invariants: both maps are bounded, and a flood of unknown identities does not displace known ones; secrets are wiped
+//! Invariants: both maps are bounded, and a flood of unknown identities does not evict known ones; secrets are wiped
 //! when they are dropped.
 
 use super::sessions::{Owner, Sessions};
@@ -30,14 +30,14 @@ use tracing::{debug, warn};
 
 const KNOWN_FOR: Duration = Duration::from_secs(60);
 const UNKNOWN_FOR: Duration = Duration::from_secs(5);
-/// Limit of entries in each map.
+/// Maximum number of entries in each map.
 const ENTRIES_MAX: usize = 10_000;
-/// Minimum interval between two searches of a full map for expired entries.
+/// Minimum interval between sweeps of a full map for expired entries.
 const SWEEP: Duration = Duration::from_secs(1);
-/// Number of attempts for a look-up that is interrupted by closures.
+/// Number of attempts for a lookup that revocations interrupt.
 const ATTEMPTS: u32 = 4;
 
-/// Source in the audit log for questions of the edge itself.
+/// Source in the audit log for the edge's own queries.
 const AGAIN: &str = "edge";
 
 /// Source of keys. `source` is the requester's address, for the audit log.
@@ -55,7 +55,7 @@ impl KeySource for Client {
     }
 }
 
-/// Look-up of keys, with a cache.
+/// Key lookup with a cache.
 pub(crate) struct Keys<R = Client> {
     source: R,
     sessions: Arc<Sessions>,
@@ -66,7 +66,7 @@ pub(crate) struct Keys<R = Client> {
 struct Cache {
     keys: HashMap<Arc<[u8]>, (ResolvedKey, Instant)>,
     unknown: HashMap<Arc<[u8]>, Instant>,
-    /// Identities that are being looked up; the asking handshake holds the sender.
+    /// Lookups in flight, by identity; the handshake that runs the query holds the sender.
     lookups: HashMap<Arc<[u8]>, watch::Receiver<()>>,
     swept_at: Option<Instant>,
 }
@@ -94,12 +94,12 @@ impl<R: KeySource> Keys<R> {
         self.cache.lock().keys.retain(|_, (cached, _)| !is_revoked(cached));
     }
 
-    /// Forgets all cached keys, when it is not known which were revoked.
+    /// Evicts all cached keys, for when the revoked ones are unknown.
     pub(crate) fn forget(&self) {
         self.cache.lock().keys.clear();
     }
 
-    /// Returns true if an identity still has a key, without the cache.
+    /// Returns true if an identity still has a key, bypassing the cache.
     pub(crate) async fn is_known(&self, identity: &[u8]) -> bool {
         matches!(self.source.resolve(identity, AGAIN).await, Ok(Some(_)))
     }
@@ -109,7 +109,7 @@ impl<R: KeySource> Keys<R> {
             let end = match self.turn(identity) {
                 Turn::Kept(key) => return key,
                 Turn::Wait(mut end) => {
-                    // The only event is the end of the look-up.
+                    // The only event is the completion of the lookup.
                     let _ = end.changed().await;
                     continue;
                 }
@@ -118,10 +118,10 @@ impl<R: KeySource> Keys<R> {
             let epoch = self.sessions.epoch();
             let answer = self.source.resolve(identity, &peer.to_string()).await;
             let key = answer.unwrap_or_else(|failure| {
-                warn!(%failure, "a key could not be looked up");
+                warn!(%failure, "key lookup failed");
                 None
             });
-            // Not cached if it may have been closed meanwhile; opening a session detects that.
+            // Not cached if the key may have been revoked in the meantime; opening a session detects that case.
             if self.sessions.epoch() == epoch {
                 self.cache.lock().keep(identity, key.as_ref());
             }
@@ -153,7 +153,7 @@ impl<R: KeySource> Keys<R> {
     }
 }
 
-/// A handshake that asks for an identity; dropped with the answer, or with the handshake.
+/// Marks a lookup as in flight. It is dropped when the response arrives or the handshake is aborted.
 struct LookUpGuard<'a, R> {
     keys: &'a Keys<R>,
     identity: &'a Arc<[u8]>,
@@ -188,7 +188,7 @@ impl Cache {
     }
 }
 
-/// Key look-up for a listener.
+/// Key lookup for a listener.
 pub(crate) struct Lookup<R = Client>(pub(crate) Arc<Keys<R>>);
 
 impl<R: KeySource> KeyLookup for Lookup<R> {
@@ -206,7 +206,7 @@ impl<R: KeySource> KeyLookup for Lookup<R> {
             if let Some(owner) = keys.sessions.open(owner, epoch) {
                 return Some((Key::from_slice(secret.as_slice())?, owner));
             }
-            debug!("something was closed during a look-up");
+            debug!("a revocation arrived during a key lookup; retrying");
         }
         None
     }

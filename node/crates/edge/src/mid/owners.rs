@@ -13,9 +13,9 @@ use banyan_net::{
 use data_encoding::HEXLOWER;
 use std::{collections::HashMap, sync::Arc};
 
-/// Looks up nodes by their certificates.
+/// Looks up M2M nodes by their certificates.
 pub(crate) struct DeviceCertificates {
-    /// Nodes by serial number: lower-case hexadecimal digits without leading zeros.
+    /// M2M nodes by serial number, in lowercase hexadecimal without leading zeros.
     pub(crate) nodes: Arc<HashMap<String, M2mNodeId>>,
     pub(crate) sessions: Arc<Sessions>,
 }
@@ -26,10 +26,10 @@ impl Owners for DeviceCertificates {
         let node = node(&self.nodes, leaf)?;
         let key = KeyRef::Certificate(certificate::sha256(leaf));
         let not_after = certificate::expires(leaf).map_err(|failure| failure.to_string())?;
-        // Usually the age limit of sessions ends the session earlier.
+        // The maximum session age usually closes the session earlier.
         let expires = Timestamp(not_after.saturating_mul(1_000).min(now().0.saturating_add(YEAR_MS)));
         let owner = Owner { node, scl: None, key, expires, identity: None };
-        self.sessions.open(owner, epoch).ok_or_else(|| "something was closed meanwhile".to_owned())
+        self.sessions.open(owner, epoch).ok_or_else(|| "a revocation arrived during the handshake".to_owned())
     }
 }
 
@@ -48,12 +48,12 @@ fn node(nodes: &HashMap<String, M2mNodeId>, leaf: &CertificateDer<'_>) -> Result
     });
     match (node_ids.next(), node_ids.next()) {
         (Some(node), None) => Ok(node),
-        (None, _) => Err("the certificate names no node".to_owned()),
-        (Some(_), Some(_)) => Err("the certificate names several nodes".to_owned()),
+        (None, _) => Err("the certificate contains no M2M-Node-ID".to_owned()),
+        (Some(_), Some(_)) => Err("the certificate contains more than one M2M-Node-ID".to_owned()),
     }
 }
 
-/// Returns a serial number in the form of the settings.
+/// Formats a serial number as in the settings.
 pub(crate) fn serial_text(serial: &[u8]) -> String {
     HEXLOWER.encode(serial).trim_start_matches('0').to_owned()
 }

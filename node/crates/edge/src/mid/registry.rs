@@ -16,7 +16,7 @@ impl SclRegistry for SessionRegistry {
     fn scl(&self, peer: &Peer) -> Result<String, Refusal> {
         let scl = peer.session.as_ref().and_then(|session| session.scl());
         scl.map(str::to_owned)
-            .ok_or_else(|| Refusal::new(StatusCode::Forbidden, "the channel belongs to no SCL"))
+            .ok_or_else(|| Refusal::new(StatusCode::Forbidden, "the channel does not belong to an SCL"))
     }
 
     fn link(&self, scl: &str) -> Option<String> {
@@ -27,7 +27,7 @@ impl SclRegistry for SessionRegistry {
         self.registrations.audit.record_refusal(
             "requestingEntity",
             peer,
-            &format!("{scl} said to be {from}"),
+            &format!("{scl} claimed to be {from}"),
         );
     }
 }
@@ -48,7 +48,7 @@ impl NetworkRegistry {
 impl SclRegistry for NetworkRegistry {
     fn scl(&self, peer: &Peer) -> Result<String, Refusal> {
         let scl = NetworkRegistry::scl_of(&self.sources, peer);
-        scl.ok_or_else(|| Refusal::new(StatusCode::Forbidden, "no SCL has this address"))
+        scl.ok_or_else(|| Refusal::new(StatusCode::Forbidden, "no SCL is configured for this source address"))
     }
 
     fn link(&self, scl: &str) -> Option<String> {
@@ -59,7 +59,7 @@ impl SclRegistry for NetworkRegistry {
         self.registrations.audit.record_refusal(
             "requestingEntity",
             peer,
-            &format!("{scl} said to be {from}"),
+            &format!("{scl} claimed to be {from}"),
         );
     }
 }

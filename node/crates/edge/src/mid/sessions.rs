@@ -1,10 +1,11 @@
-//! All sessions on mId of this edge, from handshake to end, by their keys and by node.
+//! All mId sessions of this edge, from handshake to close, indexed by key and by M2M node.
 //!
-//! A session ends when one of its keys is closed or expires, when its connection is gone, or after `max_session_age`,
-//! so that a revocation takes effect even if the edge never heard of it. There are never more sessions than
-//! connections.
+//! A session closes when one of its keys is revoked or expires, when its connection closes, or after
+//! `max_session_age_s`, so that a revocation takes effect even if the edge missed it. There are never more sessions
+//! than connections.
 //!
-//! Invariant: a key that was closed during its look-up makes no session: `open` refuses look-ups from an earlier epoch.
+//! Invariant: a key that was revoked during its lookup creates no session: `open` rejects lookups from an earlier
+//! epoch.
 
 use banyan_client::keys::Closure;
 use banyan_edge_core::cluster::now;
@@ -25,7 +26,7 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-/// Maximum age of the last answer of the keys' group for the edge's knowledge of closures to count as current.
+/// How long after the key group's last response the edge's view of revocations counts as current.
 const CURRENT_FOR: Duration = Duration::from_secs(2);
 
 /// The open sessions of an edge.
@@ -35,7 +36,7 @@ pub(crate) struct Sessions {
     inner: Mutex<Inner>,
 }
 
-/// Counter of closures.
+/// A counter that increases with every batch of revocations.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Epoch(u64);
 
@@ -78,17 +79,17 @@ impl Sessions {
         Epoch(self.inner.lock().epoch)
     }
 
-    /// True if the edge knows all closures up to the present.
+    /// Returns true if the edge's view of revocations is current.
     pub(crate) fn is_current(&self) -> bool {
         self.inner.lock().updated_at.is_some_and(|updated_at| updated_at.elapsed() < CURRENT_FOR)
     }
 
-    /// Records that the keys' group has reported all closures up to the time of the question.
+    /// Records that the key group has reported all revocations up to `asked_at`.
     pub(crate) fn record_update(&self, asked_at: Instant) {
         self.inner.lock().updated_at = Some(asked_at);
     }
 
-    /// Opens a session for an owner that was looked up in this epoch; `None` if something was closed since.
+    /// Opens a session for an owner that was looked up in this epoch; `None` if a revocation has arrived since.
     pub(crate) fn open(self: &Arc<Self>, owner: Owner, epoch: Epoch) -> Option<KeyOwner> {
         let Owner { node, scl, key, expires, identity } = owner;
         let (close, closed) = watch::channel(false);
@@ -127,7 +128,7 @@ impl Sessions {
         Some(KeyOwner { node, scl, key, expires, closed })
     }
 
-    /// Adds the key of the service connection to a session, which from then on depends on it, too.
+    /// Adds the service connection's key to a session, which from then on also depends on that key.
     pub(crate) fn add_connection_key(
         &self,
         session: &Session,
@@ -159,7 +160,7 @@ impl Sessions {
         true
     }
 
-    /// Ends the sessions that depend on closed keys or nodes, and returns their number.
+    /// Closes the sessions that depend on revoked keys or nodes, and returns their number.
     pub(crate) fn close(&self, closures: &[Closure]) -> usize {
         let mut inner = self.inner.lock();
         inner.epoch += 1;
@@ -175,8 +176,8 @@ impl Sessions {
         inner.end(&ids)
     }
 
-    /// Handles missed closures: returns the identities that must be looked up again, and ends the sessions that have
-    /// none.
+    /// Handles missed revocations: returns the PSK identities that must be rechecked, and closes the sessions without
+    /// one.
     pub(crate) fn expire_unknown(&self) -> HashSet<Arc<[u8]>> {
         let mut inner = self.inner.lock();
         inner.epoch += 1;
@@ -186,7 +187,7 @@ impl Sessions {
         inner.sessions.values().filter_map(|entry| entry.identity.clone()).collect()
     }
 
-    /// Ends the sessions of an identity, and returns their number.
+    /// Closes the sessions of an identity, and returns their number.
     pub(crate) fn close_identity(&self, identity: &[u8]) -> usize {
         let mut inner = self.inner.lock();
         let entries = inner.sessions.iter().filter(|(_, entry)| entry.identity.as_deref() == Some(identity));
@@ -200,7 +201,7 @@ impl Sessions {
     }
 }
 
-/// Returns the time when a session ends by itself.
+/// Returns the time at which a session expires.
 fn end_time(age_max: Duration, expires: Timestamp) -> Instant {
     let life_ms = u64::try_from(expires.0.saturating_sub(now().0)).unwrap_or_default();
     Instant::now() + age_max.min(Duration::from_millis(life_ms))
@@ -247,9 +248,9 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_session_ends_with_any_of_its_keys_its_node_its_life_or_its_connection() {
+    async fn a_session_closes_on_revocation_of_a_key_or_its_node_on_expiry_and_on_disconnect() {
         let sessions = Sessions::new(Duration::from_secs(60));
-        let open = |owner| sessions.open(owner, sessions.epoch()).expect("nothing was closed");
+        let open = |owner| sessions.open(owner, sessions.epoch()).expect("nothing was revoked");
         let a1 = open(owner(1, 1));
         let a2 = open(owner(1, 2));
         let b = open(owner(2, 1));
@@ -270,8 +271,8 @@ mod tests {
         assert!(!is_closed(&old));
         tokio::time::timeout(Duration::from_secs(2), old.closed.wait_for(|closed| *closed))
             .await
-            .expect("its age ends it")
-            .expect("told");
+            .expect("the session expires")
+            .expect("a close signal");
         drop((old, open(owner(4, 1))));
         while sessions.count() > 0 {
             tokio::task::yield_now().await;
@@ -280,13 +281,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn when_nobody_knows_what_was_closed_identities_are_looked_up_and_certificates_end() {
+    async fn after_missed_revocations_psk_identities_are_rechecked_and_certificate_sessions_close() {
         let sessions = Sessions::new(Duration::from_secs(60));
         let by_psk = |index| {
             let identity: Arc<[u8]> = Arc::from(format!("kmr/{index}").into_bytes());
             Owner { identity: Some(identity), ..owner(1, index) }
         };
-        let open = |owner| sessions.open(owner, sessions.epoch()).expect("nothing was closed");
+        let open = |owner| sessions.open(owner, sessions.epoch()).expect("nothing was revoked");
         let certified = open(owner(2, 1));
         let kept = open(by_psk(1));
         let gone = open(by_psk(2));
@@ -299,7 +300,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_was_looked_up_before_something_was_closed_makes_no_session() {
+    async fn a_lookup_from_before_a_revocation_opens_no_session() {
         let sessions = Sessions::new(Duration::from_secs(60));
         let before = sessions.epoch();
         sessions.close(&[]);

@@ -1,4 +1,4 @@
-//! The console's own way to the tree, which accepts the entity in `From` without proof.
+//! The console's own access to the tree, which accepts the entity in `From` without authentication.
 
 use banyan_console::SclAccess;
 use banyan_edge_core::{
@@ -10,7 +10,7 @@ use banyan_net::Peer;
 use http::Request;
 use hyper::body::Incoming;
 
-/// Opens when the cluster is found; used by the console only.
+/// The handler for the console's requests to the tree. It opens once the cluster is known.
 #[derive(Default)]
 pub(crate) struct OperatorDoor(OnceOpen<OperatorBinding>);
 

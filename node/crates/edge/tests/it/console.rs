@@ -1,4 +1,4 @@
-//! The console at the admin port: sign-in, the permissions there, and the audit of it.
+//! The console on the admin port: sign-in, permissions and auditing.
 
 use super::{Running, ask, node::Node, start_with, until_ready};
 use banyan_testkit::http::status_of;
@@ -40,7 +40,7 @@ async fn signed_in_request(edge: &Running, name: &str, password: &str, line: &st
 }
 
 #[tokio::test]
-async fn who_is_not_signed_in_gets_the_page_and_nothing_else() {
+async fn without_signing_in_only_the_page_is_served() {
     let node = Node::without_map().await;
     let (edge, _folder) = start_with_console(&node).await;
     let page = ask(edge.admin, "GET /console/ HTTP/1.1", "").await;
@@ -48,7 +48,7 @@ async fn who_is_not_signed_in_gets_the_page_and_nothing_else() {
     assert!(page.contains("script-src 'self'") && page.contains("frame-ancestors 'none'"), "{page}");
     for path in ["api/session", "api/cluster", "api/requests", "scl/m2m/containers"] {
         let line = format!("GET /console/{path} HTTP/1.1");
-        assert_eq!(status_of(&ask(edge.admin, &line, "").await), 403, "{path}: a link leads nowhere");
+        assert_eq!(status_of(&ask(edge.admin, &line, "").await), 403, "{path}: a plain link is rejected");
         let answer = ask(edge.admin, &format!("{line}\nX-Console: 1\nCookie: banyan-console=x"), "").await;
         assert!(status_of(&answer) == 401 && answer.contains("x-console: sign in"), "{answer}");
     }
@@ -64,7 +64,7 @@ async fn who_is_not_signed_in_gets_the_page_and_nothing_else() {
 }
 
 #[tokio::test]
-async fn who_guesses_is_slowed_down() {
+async fn password_guessing_is_rate_limited() {
     let node = Node::without_map().await;
     let (edge, _folder) = start_with_console(&node).await;
     for _ in 0..5 {
@@ -75,7 +75,7 @@ async fn who_guesses_is_slowed_down() {
 }
 
 #[tokio::test]
-async fn a_request_goes_in_the_name_of_whomever_it_says_and_into_the_audit_log_first() {
+async fn a_request_is_audited_first_and_sent_as_the_entity_in_from() {
     let node = Node::without_map().await;
     let (edge, _folder) = start_with_console(&node).await;
     let path = "/console/scl/m2m/containers/c/contentInstances";
@@ -103,13 +103,13 @@ async fn a_request_goes_in_the_name_of_whomever_it_says_and_into_the_audit_log_f
     node.keys.lock().expect("no panic").is_full = true;
     let answer = ask(edge.admin, &write, "21.5").await;
     assert!(status_of(&answer) == 503 && answer.contains("the disk is full"), "{answer}");
-    assert_eq!(node.requests().len(), 1, "what cannot be audited is not done");
+    assert_eq!(node.requests().len(), 1, "a request that cannot be audited is not executed");
     let read = signed_in_request(&edge, "ada", "a long way home", "GET /console/scl/m2m/containers").await;
     assert_eq!(status_of(&ask(edge.admin, &format!("{read}\nFrom: /m2m"), "").await), 200);
 }
 
 #[tokio::test]
-async fn who_may_only_read_changes_nothing() {
+async fn a_read_only_user_changes_nothing() {
     let node = Node::without_map().await;
     let (edge, _folder) = start_with_console(&node).await;
     let poll = "GET /console/scl/m2m/applications/a/notificationChannels/c/poll";
@@ -127,13 +127,13 @@ async fn who_may_only_read_changes_nothing() {
 }
 
 #[tokio::test]
-async fn requests_are_written_down_while_somebody_looks() {
+async fn requests_are_recorded_while_a_user_watches() {
     let node = Node::without_map().await;
     let (edge, _folder) = start_with_console(&node).await;
     let look =
         signed_in_request(&edge, "bob", "over the hills", "GET /console/api/requests?below=/m2m/containers")
             .await;
-    assert!(ask(edge.admin, &look, "").await.ends_with("\r\n\r\n[]"), "nothing came yet");
+    assert!(ask(edge.admin, &look, "").await.ends_with("\r\n\r\n[]"), "no requests yet");
     let stranger = "POST /m2m/containers HTTP/1.1\nContent-Type: text/plain\nAuthorization: Bearer hush";
     assert_eq!(status_of(&ask(edge.http, stranger, "21.5").await), 401);
     let requests = ask(edge.admin, &look, "").await;

@@ -1,4 +1,4 @@
-//! The checks that all listeners share: the end of a credential, rate limits, shares of pools, and web pages.
+//! The checks that all listeners share: credential expiry and revocation, rate limits, pool shares, and web pages.
 
 use super::*;
 use banyan_edge_core::config::{FurtherCredentials, ServerTls};
@@ -81,7 +81,7 @@ impl Subscriber {
 }
 
 #[tokio::test]
-async fn a_revoked_token_ends_its_streams_and_polls_and_no_others() {
+async fn a_revoked_token_closes_its_streams_and_polls_and_no_others() {
     let (node, edge) = edge(with_credentials).await;
     until_async("revocations are followed", async || node.is_followed()).await;
     node.token(&token('A'), A);

@@ -1,4 +1,4 @@
-//! Long listings, page by page from the current leader.
+//! Long listings, fetched page by page from the current leader.
 
 use super::*;
 
@@ -17,7 +17,7 @@ fn entries(answer: &str) -> usize {
 }
 
 #[tokio::test]
-async fn a_collection_of_one_page_is_one_answer_and_a_longer_one_is_written_as_it_comes() {
+async fn a_single_page_is_sent_whole_and_a_longer_listing_is_streamed() {
     let (node, edge) = edge(|_| {}).await;
     node.list(10, 1);
     let answer = ask(edge.http, LIST, "").await;
@@ -32,9 +32,9 @@ async fn a_collection_of_one_page_is_one_answer_and_a_longer_one_is_written_as_i
 }
 
 #[tokio::test]
-async fn a_listing_that_may_not_go_on_breaks_off() {
+async fn a_listing_is_aborted_when_a_later_page_fails() {
     let (node, edge) = edge(|_| {}).await;
-    // After five pages the collection is gone, or the reader has lost its right.
+    // After five pages, the collection is deleted or the reader loses its permission.
     node.list(95, 5);
     let answer = ask(edge.http, LIST, "").await;
     assert_eq!(entries(&answer), 50);
@@ -42,7 +42,7 @@ async fn a_listing_that_may_not_go_on_breaks_off() {
 }
 
 #[tokio::test]
-async fn long_listings_have_a_bound_and_give_their_place_back() {
+async fn long_listings_are_limited_and_release_their_permit() {
     let (node, edge) = edge(|config| config.limits.listings_max = 1).await;
     // More than the kernel's buffers hold, for a client that does not read it.
     node.list(1_000_000, usize::MAX);
@@ -50,7 +50,7 @@ async fn long_listings_have_a_bound_and_give_their_place_back() {
     let head = format!("{}\r\nHost: h\r\n\r\n", LIST.replace('\n', "\r\n"));
     idle.write_all(head.as_bytes()).await.expect("a reader");
     let mut some = [0; 64];
-    idle.read_exact(&mut some).await.expect("an answer");
+    idle.read_exact(&mut some).await.expect("a response");
     let answer = ask(edge.http, LIST, "").await;
     assert!(answer.starts_with("HTTP/1.1 503") && answer.contains("retry-after: 1"), "{answer}");
     drop(idle);
@@ -60,5 +60,5 @@ async fn long_listings_have_a_bound_and_give_their_place_back() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    timeout(Duration::from_secs(10), retries).await.expect("the place is given back");
+    timeout(Duration::from_secs(10), retries).await.expect("the permit is released");
 }

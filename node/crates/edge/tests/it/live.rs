@@ -1,4 +1,4 @@
-//! Live streams: where they go on, how many there may be, and how they end.
+//! Live streams: where they resume, how many are allowed, and how they close.
 
 use super::*;
 
@@ -6,7 +6,7 @@ const STREAM: &str =
     "GET /m2m/containers/c/readings HTTP/1.1\nFrom: /m2m/applications/a\nAccept: text/event-stream";
 
 #[tokio::test]
-async fn a_stream_goes_on_after_the_last_event_until_the_edge_stops() {
+async fn a_stream_resumes_after_the_last_event_until_the_edge_stops() {
     let node = Node::without_map().await;
     node.publish_map();
     node.list(5, usize::MAX);
@@ -21,7 +21,7 @@ async fn a_stream_goes_on_after_the_last_event_until_the_edge_stops() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    timeout(Duration::from_secs(10), observing).await.expect("nobody observes");
+    timeout(Duration::from_secs(10), observing).await.expect("a watch opens");
 
     let answer = ask(edge.http, STREAM, "").await;
     assert!(answer.starts_with("HTTP/1.1 503") && answer.contains("retry-after: 5"), "{answer}");

@@ -1,4 +1,4 @@
-//! An edge from outside: HTTP clients in front, a fake node behind, and a subscriber.
+//! Black-box tests of an edge: HTTP clients in front, a fake node behind, and a subscriber.
 
 mod console;
 mod guard;
@@ -57,13 +57,13 @@ async fn start_with(node: &Node, change: impl FnOnce(&mut Config)) -> Running {
         let shutdown = async move {
             let _ = stopped.await;
         };
-        edge.serve(shutdown).await.expect("sound settings");
+        edge.serve(shutdown).await.expect("valid settings");
     });
     let bound = |address: Option<SocketAddr>| address.expect("bound");
     Running { addresses, mqtt, http: bound(addresses.http), admin: bound(addresses.admin), stop, task }
 }
 
-/// Sends a request with these header lines and returns the whole answer.
+/// Sends a request with these header lines and returns the whole response.
 async fn ask(address: SocketAddr, lines: &str, body: &str) -> String {
     let mut socket = TcpStream::connect(address).await.expect("a listener");
     let length = body.len();
@@ -71,7 +71,7 @@ async fn ask(address: SocketAddr, lines: &str, body: &str) -> String {
     let request = format!("{head}\r\nHost: h\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n{body}");
     socket.write_all(request.as_bytes()).await.expect("a reader");
     let mut answer = Vec::new();
-    socket.read_to_end(&mut answer).await.expect("an answer");
+    socket.read_to_end(&mut answer).await.expect("a response");
     response(&answer)
 }
 
@@ -106,7 +106,7 @@ async fn ready(admin: SocketAddr) -> (Option<i32>, bool) {
 const CREATE: &str = "POST /m2m/containers/c/contentInstances HTTP/1.1\nContent-Type: text/plain";
 
 #[tokio::test]
-async fn requests_go_in_once_the_cluster_is_found() {
+async fn requests_are_accepted_once_the_cluster_is_known() {
     let node = Node::without_map().await;
     let edge = start(&node).await;
     let early = ask(edge.http, &format!("{CREATE}\nFrom: a"), "21.5").await;
@@ -146,7 +146,7 @@ async fn requests_go_in_once_the_cluster_is_found() {
 }
 
 #[tokio::test]
-async fn idle_connections_to_the_operators_port_leave_room_for_others() {
+async fn idle_connections_to_the_admin_port_leave_capacity_for_others() {
     let node = Node::without_map().await;
     let edge = start(&node).await;
     let mut idle = Vec::new();
@@ -159,7 +159,7 @@ async fn idle_connections_to_the_operators_port_leave_room_for_others() {
         let result = timeout(Duration::from_millis(20), connection.read(&mut [0])).await;
         open += usize::from(result.is_err());
     }
-    assert_eq!(open, 64, "of one source");
+    assert_eq!(open, 64, "the limit per source");
     drop(idle);
     let retries = async {
         loop {
@@ -171,11 +171,11 @@ async fn idle_connections_to_the_operators_port_leave_room_for_others() {
             }
         }
     };
-    timeout(Duration::from_secs(10), retries).await.expect("there is room again");
+    timeout(Duration::from_secs(10), retries).await.expect("connections are accepted again");
 }
 
 #[tokio::test]
-async fn a_request_that_is_early_waits_for_the_cluster() {
+async fn an_early_request_waits_for_the_cluster() {
     let node = Node::without_map().await;
     let edge = start(&node).await;
     let create = format!("{CREATE}\nFrom: /m2m/applications/a");
@@ -189,7 +189,7 @@ async fn a_request_that_is_early_waits_for_the_cluster() {
 }
 
 #[tokio::test]
-async fn a_notification_goes_out_and_its_answer_comes_back() {
+async fn a_notification_is_delivered_and_its_result_reaches_the_node() {
     let node = Node::without_map().await;
     node.publish_map();
     let edge = start(&node).await;
@@ -203,7 +203,7 @@ async fn a_notification_goes_out_and_its_answer_comes_back() {
     while !request.contains("</m2m:notify>") {
         let mut chunk = [0; 4_096];
         let length = socket.read(&mut chunk).await.expect("a request");
-        assert!(length > 0, "broke off: {request}");
+        assert!(length > 0, "truncated: {request}");
         request.push_str(&String::from_utf8_lossy(&chunk[..length]));
     }
     assert!(request.starts_with("POST /notify HTTP/1.1"), "{request}");
@@ -215,7 +215,7 @@ async fn a_notification_goes_out_and_its_answer_comes_back() {
     ] {
         assert!(request.contains(text), "{text} is not in\n{request}");
     }
-    // The edge is told to stop while the subscriber has not answered: the result still reaches the node.
+    // The edge is stopped before the subscriber responds, and the result still reaches the node.
     edge.stop.send(()).expect("running");
     tokio::time::sleep(Duration::from_millis(100)).await;
     assert!(!edge.task.is_finished(), "a delivery is in flight");
@@ -225,7 +225,7 @@ async fn a_notification_goes_out_and_its_answer_comes_back() {
 }
 
 #[tokio::test]
-async fn an_edge_that_is_dropped_ends_its_streams() {
+async fn an_edge_that_is_dropped_closes_its_streams() {
     let node = Node::without_map().await;
     node.publish_map();
     let edge = start(&node).await;
@@ -243,7 +243,7 @@ async fn an_edge_that_is_dropped_ends_its_streams() {
 }
 
 #[test]
-fn check_says_whether_the_settings_are_sound() {
+fn check_reports_whether_the_settings_are_valid() {
     let check = |arguments: &[&str]| {
         let edge = Command::new(env!("CARGO_BIN_EXE_banyan-edge"))
             .args(["--check", "--listen", "127.0.0.1:0", "--plaintext"])
@@ -255,7 +255,7 @@ fn check_says_whether_the_settings_are_sound() {
         (edge.status.code(), String::from_utf8_lossy(&text).into_owned())
     };
     let (code, said) = check(&["--node", "127.0.0.1:1", "--open"]);
-    assert_eq!((code, said.trim()), (Some(0), "settings are sound"));
+    assert_eq!((code, said.trim()), (Some(0), "settings are valid"));
     for (arguments, expected) in [
         (&["--open"][..], "nodes"),
         (&["--node", "127.0.0.1:1"], "credentials"),

@@ -1,6 +1,6 @@
-//! Sessions on mId: their creation, rights and end.
+//! mId sessions: their creation, permissions and termination.
 
-#![allow(clippy::unwrap_used, reason = "a bench that cannot be built is a failed test")]
+#![allow(clippy::unwrap_used, reason = "a failed setup is a failed test")]
 
 use super::*;
 use crate::node::FOREVER_MS;
@@ -109,7 +109,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Channel<S> {
 
     /// Sends a request and returns its status.
     async fn status(&mut self, lines: &str, body: &str) -> u16 {
-        let answer = self.ask(lines, body).await.expect("an answer");
+        let answer = self.ask(lines, body).await.expect("a response");
         answer.split(' ').nth(1).and_then(|status| status.parse().ok()).expect("a status")
     }
 }
@@ -120,14 +120,14 @@ fn registration(scl: &str) -> String {
     )
 }
 
-/// Checks an answer against the official schema, where that is available.
+/// Validates a response against the official schema, if that is available.
 fn check_schema(answer: &str) {
     let (_, body) = answer.split_once("\r\n\r\n").expect("a body");
     schema::assert_valid("the response", body);
 }
 
 #[tokio::test]
-async fn a_bootstrap_makes_the_key_that_both_ends_exported() {
+async fn a_bootstrap_creates_the_key_that_both_ends_exported() {
     let factory = factory();
     let (node, edge) = edge(&factory, |_| {}).await;
     let mut device = Channel::open(edge.addresses.mid_bootstrap, client(&factory, "device")).await.unwrap();
@@ -146,7 +146,7 @@ async fn a_bootstrap_makes_the_key_that_both_ends_exported() {
     assert_eq!(bootstrap.node.as_ref(), M2mNodeId::parse(NODE).unwrap().0);
     assert_eq!(bootstrap.certificate.len(), 32);
 
-    // One bootstrap for each channel, one method, one resource; then a node from the operator's list.
+    // One bootstrap per channel, one method, one resource; then an M2M node from the operator's list.
     assert_eq!(device.status("POST /m2m/bootstrap HTTP/1.1", "").await, 409);
     assert_eq!(device.status("GET /m2m/bootstrap HTTP/1.1", "").await, 405);
     assert_eq!(device.status("GET /m2m HTTP/1.1", "").await, 404);
@@ -177,12 +177,12 @@ async fn bootstraps_count_against_the_rate_limits() {
 }
 
 #[tokio::test]
-async fn a_refused_bootstrap_leaves_no_key() {
+async fn a_rejected_bootstrap_leaves_no_key() {
     let factory = factory();
     let (node, edge) = edge(&factory, |_| {}).await;
     let bootstrap = async |name: &str| {
         let mut device = Channel::open(edge.addresses.mid_bootstrap, client(&factory, name)).await?;
-        // In TLS 1.3 a refused device has already exported a key.
+        // In TLS 1.3, a rejected device has already exported a key.
         assert_eq!(device.export_key(BOOTSTRAP_LABEL).len(), 32);
         device.ask("POST /m2m/bootstrap HTTP/1.1", "").await
     };
@@ -246,7 +246,7 @@ async fn connect_gateway(factory: &Factory, edge: &Running) -> Channel {
 }
 
 #[tokio::test]
-async fn an_scl_speaks_for_itself_and_its_applications_and_registers_no_other() {
+async fn an_scl_acts_for_itself_and_its_applications_and_registers_no_other() {
     let factory = factory();
     let (node, edge) = edge(&factory, |_| {}).await;
     let mut gateway = connect_gateway(&factory, &edge).await;
@@ -282,18 +282,18 @@ async fn an_scl_speaks_for_itself_and_its_applications_and_registers_no_other() 
 
     let all_events = async || {
         let events = node.keys.lock().unwrap().audit_events.clone();
-        (events.len() == 6).then_some(events).ok_or("all refusals are audited")
+        (events.len() == 6).then_some(events).ok_or("all rejections are audited")
     };
     let events = eventually(Duration::from_secs(5), all_events).await;
     let whats: Vec<&str> = events.iter().map(|event| event.what.as_str()).collect();
     assert_eq!(whats.iter().filter(|what| **what == "requestingEntity").count(), 5, "{whats:?}");
     assert!(events.iter().all(|event| event.result == "refused" && event.node.len() == 16));
-    let event = events.iter().find(|event| event.what == "registration").expect("it");
+    let event = events.iter().find(|event| event.what == "registration").expect("a registration event");
     assert!(event.detail.starts_with("other: PermissionDenied"), "{}", event.detail);
 }
 
 #[tokio::test]
-async fn integrity_is_looked_at_before_a_registration_reaches_the_tree() {
+async fn integrity_is_checked_before_a_registration_reaches_the_tree() {
     let factory = factory();
     let (node, edge) = edge(&factory, |config| config.mid.ival = banyan_edge::config::Ival::Require).await;
     let mut gateway = connect_gateway(&factory, &edge).await;
@@ -307,7 +307,7 @@ async fn integrity_is_looked_at_before_a_registration_reaches_the_tree() {
 
 /// docs/standard/security.md 8, test 6, as far as an edge is concerned.
 #[tokio::test]
-async fn a_closed_session_ends_at_once_whatever_it_waits_for() {
+async fn a_revoked_session_closes_immediately_even_during_a_poll() {
     let factory = factory();
     let (node, edge) = edge(&factory, |_| {}).await;
     let mut gateway = connect_gateway(&factory, &edge).await;
@@ -327,7 +327,7 @@ async fn a_closed_session_ends_at_once_whatever_it_waits_for() {
     node.keys.lock().unwrap().closures.push(v1::Closed { key: Some(key), ..v1::Closed::default() });
     let result = timeout(Duration::from_secs(5), poll_task).await.expect("it ends").expect("no panic");
     assert!(result.is_err() && start.elapsed() < Duration::from_secs(1), "{:?}", start.elapsed());
-    // The session of another node continues; closing a node ends all its sessions, with and without a service
+    // Another M2M node's session stays open. Revoking a node closes all its sessions, with and without a service
     // connection.
     assert_eq!(other.status(CONNECT, "").await, 200);
     let all =
@@ -340,7 +340,7 @@ async fn a_closed_session_ends_at_once_whatever_it_waits_for() {
 }
 
 #[tokio::test]
-async fn a_session_ends_at_its_age() {
+async fn a_session_closes_at_its_maximum_age() {
     let factory = factory();
     let (_node, edge) = edge(&factory, |config| config.mid.max_session_age_s = 1).await;
     let mut gateway = connect_gateway(&factory, &edge).await;
@@ -349,7 +349,7 @@ async fn a_session_ends_at_its_age() {
 }
 
 #[tokio::test]
-async fn plaintext_is_whose_the_address_is() {
+async fn the_plain_listener_identifies_an_scl_by_its_source_address() {
     let factory = factory();
     let (node, edge) = edge(&factory, |config| {
         config.mid.listen_plain = Some("127.0.0.1:0".parse().expect("an address"));
@@ -368,7 +368,7 @@ async fn plaintext_is_whose_the_address_is() {
 
 /// docs/standard/security.md 4: Kmr for the service connection, then Kmc for later channels.
 #[tokio::test]
-async fn a_gateway_connects_by_its_root_key_and_comes_back_by_its_connection_key() {
+async fn a_gateway_connects_with_its_root_key_and_reconnects_with_its_connection_key() {
     let factory = factory();
     let (node, edge) = edge(&factory, |_| {}).await;
     let id = M2mNodeId::parse(NODE).expect("an id").0.to_vec();
@@ -397,10 +397,10 @@ async fn a_gateway_connects_by_its_root_key_and_comes_back_by_its_connection_key
     };
     let root = Key::new([0x5A; 32]);
     assert!(connect(&by_kmr, &Key::new([0; 32])).await.is_err(), "a wrong key");
-    assert!(connect(by_kmc, &root).await.is_err(), "nobody has it yet");
+    assert!(connect(by_kmc, &root).await.is_err(), "the identity is still unknown");
     let sources = node.keys.lock().unwrap().sources.clone();
     let is_ours = |source: &String| source.parse().is_ok_and(|peer: SocketAddr| peer.ip().is_loopback());
-    assert!(sources.len() >= 2 && sources.iter().all(is_ours), "the audit is told who tries: {sources:?}");
+    assert!(sources.len() >= 2 && sources.iter().all(is_ours), "the audit log gets the peer's address: {sources:?}");
     let (mut gateway, exported) = connect(&by_kmr, &root).await.expect("a session");
     assert_eq!(gateway.status(REGISTER, &registration("gw")).await, 403);
     assert_eq!(gateway.status(CONNECT, "").await, 200);
@@ -408,7 +408,7 @@ async fn a_gateway_connects_by_its_root_key_and_comes_back_by_its_connection_key
     assert_eq!((connection.kmr_index, connection.kmc.as_ref()), (Some(7), &exported.expose()[..]));
     assert_eq!(gateway.status(REGISTER, &registration("gw")).await, 201);
 
-    // The absence of the identity is cached for a while; a gateway gets its key only after the answer.
+    // The unknown identity stays cached for a while; a real gateway gets its key only after the response.
     tokio::time::sleep(Duration::from_secs(5)).await;
     node.keys.lock().unwrap().by_identity.insert(by_kmc.into(), resolved_key(connection.kmc.to_vec(), kmc));
     let (mut later, _) = connect(by_kmc, &exported).await.expect("a session by Kmc");
@@ -421,7 +421,7 @@ async fn a_gateway_connects_by_its_root_key_and_comes_back_by_its_connection_key
         Some("Create /containers by /m2m/scls/gw over Mid")
     );
 
-    // The root key is revoked: its session ends, while the other one depends on Kmc.
+    // Revoking the root key closes its session. The other session depends only on Kmc.
     let start = Instant::now();
     node.keys.lock().unwrap().by_identity.remove(by_kmr.as_bytes());
     let closure = v1::Closed { key: Some(v1::KeyRef { kind: Some(kmr) }), ..v1::Closed::default() };
@@ -429,6 +429,6 @@ async fn a_gateway_connects_by_its_root_key_and_comes_back_by_its_connection_key
     let end = async { while gateway.ask(create, body).await.is_ok() {} };
     timeout(Duration::from_secs(1), end).await.expect("closed");
     assert!(start.elapsed() < Duration::from_secs(1));
-    assert!(connect(&by_kmr, &root).await.is_err(), "what was kept is forgotten");
+    assert!(connect(&by_kmr, &root).await.is_err(), "the cached key is evicted");
     assert_eq!(later.status(create, body).await, 201);
 }

@@ -1,4 +1,4 @@
-//! Devices that publish by MQTT 3.1.1: what the cluster is asked, and what they are told.
+//! Devices that publish over MQTT 3.1.1: the requests that reach the cluster, and the packets that the devices receive.
 
 mod access;
 mod sessions;
@@ -24,7 +24,7 @@ use tokio::{
 const ACCEPTED: [u8; 4] = [0x20, 2, 0, 0];
 const SOON: Duration = Duration::from_secs(10);
 
-/// A client that leaves every packet to the test.
+/// A raw client: the test sends and reads every packet.
 struct Device {
     stream: TcpStream,
     input: Vec<u8>,
@@ -54,7 +54,7 @@ impl Device {
         self.send(&publish_packet(1, topic, &[0, id], value.as_bytes())).await;
     }
 
-    /// Reads a packet of four bytes; `None` if the connection has ended.
+    /// Reads a packet of four bytes; `None` if the connection is closed.
     async fn answer(&mut self) -> Option<[u8; 4]> {
         Some(self.packet().await?.try_into().expect("a packet of four bytes"))
     }
@@ -69,7 +69,7 @@ fn address(edge: &Running) -> SocketAddr {
 }
 
 #[tokio::test]
-async fn a_client_that_comes_before_the_cluster_is_answered_late() {
+async fn an_early_client_gets_its_connack_once_the_cluster_is_known() {
     let node = Node::without_map().await;
     let edge = start(&node).await;
     let mut device = Device::connect(address(&edge), 0, &["plug"]).await;
@@ -82,7 +82,7 @@ async fn a_client_that_comes_before_the_cluster_is_answered_late() {
 }
 
 #[tokio::test]
-async fn the_containers_of_a_first_message_are_made_from_the_top() {
+async fn the_containers_for_a_first_message_are_created_top_down() {
     let node = Node::without_map().await;
     node.publish_map();
     let edge = start(&node).await;
@@ -99,14 +99,14 @@ async fn the_containers_of_a_first_message_are_made_from_the_top() {
 }
 
 #[tokio::test]
-async fn a_message_is_tried_again_and_a_refused_one_acknowledged() {
+async fn a_failed_write_is_retried_and_a_rejected_message_is_acknowledged() {
     let node = Node::without_map().await;
     node.publish_map();
     let edge = start(&node).await;
     let mut device = Device::connect(address(&edge), 0, &["plug"]).await;
     assert_eq!(device.answer().await, Some(ACCEPTED));
     node.answer_writes(&[StatusCode::ServiceUnavailable, StatusCode::Created, StatusCode::Forbidden]);
-    // Without an acknowledgement, as most devices send, and then they are gone.
+    // QoS 0, as most devices send before they disconnect.
     device.send(&publish_packet(0, "meter/power", &[], b"1")).await;
     device.publish(2, "meter/power", "2").await;
     assert_eq!(device.answer().await, Some([0x40, 2, 0, 2]));
@@ -146,7 +146,7 @@ async fn a_message_is_not_acknowledged_while_the_cluster_cannot_store_it() {
 }
 
 #[tokio::test]
-async fn the_old_will_comes_before_the_new_connection() {
+async fn the_old_will_is_stored_before_the_new_connection_is_accepted() {
     let node = Node::without_map().await;
     node.publish_map();
     let edge = start(&node).await;
@@ -162,7 +162,7 @@ async fn the_old_will_comes_before_the_new_connection() {
     stranger.publish(1, "meter/power", "1").await;
     assert_eq!(stranger.answer().await, Some([0x40, 2, 0, 1]));
 
-    // A will is not published after a goodbye, but when the edge stops.
+    // A will is not published after a DISCONNECT, but it is when the edge stops.
     let mut polite = Device::connect(address(&edge), 4, &["polite", "polite/state", "offline"]).await;
     assert_eq!(polite.answer().await, Some(ACCEPTED));
     polite.send(&[0xe0, 0]).await;
@@ -177,11 +177,11 @@ async fn the_old_will_comes_before_the_new_connection() {
 }
 
 #[tokio::test]
-async fn two_devices_with_one_id_both_get_something_through() {
+async fn two_devices_with_the_same_client_id_both_make_progress() {
     let node = Node::without_map().await;
     node.publish_map();
     let edge = start(&node).await;
-    // A script that connects for each value is no conflict.
+    // A script that reconnects for each value does not count as a conflict.
     let begin = Instant::now();
     for _ in 0..5 {
         let mut device = Device::connect(address(&edge), 0, &["script"]).await;
@@ -197,7 +197,7 @@ async fn two_devices_with_one_id_both_get_something_through() {
         assert_eq!(device.answer().await, Some(ACCEPTED));
         devices.push(device);
     }
-    assert_eq!(devices[0].answer().await, None, "the older one goes");
+    assert_eq!(devices[0].answer().await, None, "the older connection closes");
     let begin = Instant::now();
     let mut third = Device::connect(address(&edge), 0, &["plug"]).await;
     devices[1].publish(1, "meter/power", "1").await;
@@ -230,7 +230,7 @@ async fn a_token_is_a_password_until_it_is_revoked() {
             sleep(Duration::from_millis(5)).await;
         }
     };
-    timeout(SOON, following).await.expect("closures are never asked for");
+    timeout(SOON, following).await.expect("the edge polls for revocations");
     node.revoke_token(&token);
     assert_eq!(device.answer().await, None, "the connection ends");
     let mut device = Device::connect(address(&edge), 0xc0, &["plug", "any", &token]).await;
@@ -238,7 +238,7 @@ async fn a_token_is_a_password_until_it_is_revoked() {
 }
 
 #[tokio::test]
-async fn a_balancer_may_stand_in_front() {
+async fn a_load_balancer_may_use_the_proxy_protocol() {
     let node = Node::without_map().await;
     node.publish_map();
     let edge = start_with(&node, |config| {
@@ -272,7 +272,7 @@ async fn an_ingress_may_use_the_plain_listener_without_a_proxy_header() {
 }
 
 impl Device {
-    /// Subscribes with this QoS, and waits for the answer.
+    /// Subscribes with this QoS, and waits for the SUBACK.
     async fn subscribe(&mut self, filter: &str, qos: u8) -> u8 {
         self.send(&subscribe_packet(&[0, 9], filter, qos)).await;
         let answer = self.packet().await.expect("a SUBACK");
@@ -280,14 +280,14 @@ impl Device {
         answer[4]
     }
 
-    /// Reads the next packet; `None` if the connection has ended.
+    /// Reads the next packet; `None` if the connection is closed.
     async fn packet(&mut self) -> Option<Vec<u8>> {
         let read = timeout(SOON, read_packet(&mut self.stream, &mut self.input)).await;
         let (first, body) = read.expect("a packet in time").ok()?;
         Some(packet(first, &[&body]))
     }
 
-    /// Reads the next message with QoS 1 or 2: its first octet, its topic and content, and its id.
+    /// Reads the next message with QoS 1 or 2: its first byte, its topic and content, and its id.
     async fn message(&mut self) -> (u8, String, [u8; 2]) {
         let packet = self.packet().await.expect("a message");
         assert_eq!(packet[0] & 0xf0, 0x30, "{packet:?}");
@@ -305,13 +305,13 @@ fn container(text: &str) -> Path {
     Path::parse(text).expect("a path")
 }
 
-/// Waits until there is this number of observers.
+/// Waits until the node has this number of watches.
 async fn until_observed(node: &Node, count: usize) {
     until(&format!("the node has {count} observers"), || node.observers() == count).await;
 }
 
 #[tokio::test]
-async fn a_subscriber_gets_what_is_new_until_it_has_enough() {
+async fn a_subscriber_gets_new_messages_until_it_unsubscribes() {
     let node = Node::without_map().await;
     node.publish_map();
     let edge = start_with(&node, |config| {
@@ -341,7 +341,7 @@ async fn a_subscriber_gets_what_is_new_until_it_has_enough() {
 }
 
 #[tokio::test]
-async fn a_message_that_is_never_acknowledged_stops_no_other() {
+async fn a_message_that_is_never_acknowledged_blocks_no_other() {
     let node = Node::without_map().await;
     node.publish_map();
     let edge = start_with(&node, |config| {
@@ -364,7 +364,7 @@ async fn a_message_that_is_never_acknowledged_stops_no_other() {
 }
 
 #[tokio::test]
-async fn a_kept_session_goes_on_at_another_edge_after_the_old_will() {
+async fn a_persistent_session_resumes_at_another_edge_after_the_old_will() {
     let node = Node::without_map().await;
     node.publish_map();
     let (first, second) = (start(&node).await, start(&node).await);
@@ -381,7 +381,7 @@ async fn a_kept_session_goes_on_at_another_edge_after_the_old_will() {
     let mut new = kept(&second).await;
     assert_eq!(new.answer().await, Some([0x20, 2, 1, 0]), "the session is present");
     let wills = ["Create /applications/plug/containers/state/contentInstances by /m2m"];
-    assert_eq!(node.requests(), wills, "before the answer");
+    assert_eq!(node.requests(), wills, "stored before the CONNACK");
     assert_eq!(old.packet().await, None);
     node.arrive(&power, "2", false);
     let (first_octet, message, id) = new.message().await;
@@ -389,7 +389,7 @@ async fn a_kept_session_goes_on_at_another_edge_after_the_old_will() {
     new.acknowledge(id).await;
     assert_eq!(new.message().await.1, "home/power 2", "it has not subscribed again");
 
-    // A new session has nothing of the old one.
+    // A clean session inherits nothing from the old one.
     let mut clean = Device::connect(address(&first), 0, &["plug"]).await;
     assert_eq!(clean.answer().await, Some(ACCEPTED));
     assert_eq!(new.packet().await, None);
@@ -398,7 +398,7 @@ async fn a_kept_session_goes_on_at_another_edge_after_the_old_will() {
 }
 
 #[tokio::test]
-async fn values_that_come_again_with_each_connection_are_not_stored_again() {
+async fn a_retained_value_that_is_resent_on_connect_is_not_stored_again() {
     let node = Node::without_map().await;
     node.publish_map();
     let edge = start(&node).await;
@@ -412,8 +412,8 @@ async fn values_that_come_again_with_each_connection_are_not_stored_again() {
     };
     assert_eq!(retained(&mut device, 1, "21.5").await, 0, "the container has it");
     assert_eq!(retained(&mut device, 2, "21.5").await, 1, "measured again");
-    assert_eq!(retained(&mut device, 3, "").await, 2, "others need to hear that it is cleared");
-    // Nothing is made for a message without content.
+    assert_eq!(retained(&mut device, 3, "").await, 2, "subscribers must learn that the value is cleared");
+    // No container is created for an empty message.
     node.answer_writes(&[StatusCode::NotFound]);
     device.publish(4, "home/cmnd", "").await;
     assert_eq!(device.answer().await, Some([0x40, 2, 0, 4]));
@@ -437,7 +437,7 @@ async fn a_browser_connects_through_a_websocket_at_the_same_port() {
     browser.send(request(&format!("http://{}", address(&edge))).as_bytes()).await;
     let mut answer = Vec::new();
     while !answer.ends_with(b"\r\n\r\n") {
-        answer.push(browser.stream.read_u8().await.expect("an answer"));
+        answer.push(browser.stream.read_u8().await.expect("a response"));
     }
     let answer = String::from_utf8(answer).expect("text");
     assert!(answer.starts_with("HTTP/1.1 101 ") && answer.contains("Protocol: mqttv3.1\r\n"), "{answer}");
@@ -447,7 +447,7 @@ async fn a_browser_connects_through_a_websocket_at_the_same_port() {
     let length = u8::try_from(connect.len() + publish.len()).expect("short");
     browser.send(&[&[0x82, 0x80 | length, 0, 0, 0, 0], &connect[..], &publish].concat()).await;
     let mut answers = [0; 12];
-    browser.stream.read_exact(&mut answers).await.expect("two answers");
+    browser.stream.read_exact(&mut answers).await.expect("two packets");
     assert_eq!(answers, [0x82, 4, 0x20, 2, 0, 0, 0x82, 4, 0x40, 2, 0, 1]);
     assert_eq!(node.requests(), ["Create /applications/meter/containers/power/contentInstances by /m2m"]);
 

@@ -1,5 +1,5 @@
-//! A fake node: it creates everything it is asked to, lists what the test sets, and hands out deliveries. It keeps the sessions of
-//! MQTT clients, without a record of these requests.
+//! A fake node: it accepts every CREATE, lists what the test sets, and dispatches deliveries. It stores MQTT sessions,
+//! without recording those requests.
 
 use banyan_model::{
     Body, Content, Method, Path, Representation, RequestPrimitive, ResourceType, ResponsePrimitive,
@@ -41,9 +41,9 @@ pub(crate) struct Node {
     pub(crate) address: String,
     map: watch::Sender<v1::DirectoryState>,
     requests: Arc<Mutex<Vec<String>>>,
-    /// Answers to the next writes; all further ones succeed.
+    /// Statuses for the next writes; all later writes succeed.
     statuses: Arc<Mutex<VecDeque<StatusCode>>>,
-    /// Answer to the next poll.
+    /// Response to the next poll.
     message: Arc<Mutex<Option<v1::Polled>>>,
     /// Tokens by their digest.
     tokens: Arc<Mutex<HashMap<Vec<u8>, v1::Token>>>,
@@ -52,17 +52,17 @@ pub(crate) struct Node {
     keys_fail: Arc<AtomicBool>,
     /// True if the node has reached its limit of watches.
     is_full_of_watches: Arc<AtomicBool>,
-    /// True until an edge has been told that revocations are missing.
+    /// True until the node has reported missed revocations to an edge.
     has_forgotten: Arc<AtomicBool>,
-    /// True once an edge has asked for closures.
+    /// True once an edge has polled for revocations.
     is_followed: Arc<AtomicBool>,
-    /// Number of members that a collection lists, and number of answers before it is gone.
+    /// Number of members that a collection lists, and number of responses before it is deleted.
     members: Arc<Mutex<(usize, usize)>>,
-    /// Documents of sessions by their containers.
+    /// Session documents by container.
     sessions: Arc<Mutex<HashMap<Path, Representation>>>,
-    /// All instances that have arrived, and a sign for observers that there are more.
+    /// All instances that have arrived; a change wakes the watches.
     arrivals: watch::Sender<Vec<v1::Arrivals>>,
-    /// State of the keys' group.
+    /// State of the key group.
     pub(crate) keys: Arc<Mutex<Keys>>,
     jobs: mpsc::Sender<v1::DeliveryJob>,
     waiting_jobs: Arc<AsyncMutex<mpsc::Receiver<v1::DeliveryJob>>>,
@@ -70,14 +70,14 @@ pub(crate) struct Node {
     waiting_results: Arc<AsyncMutex<mpsc::Receiver<v1::DeliveryResult>>>,
 }
 
-/// Questions to a fake keys' group, and its answers.
+/// A fake key group, with the queries that it received.
 #[derive(Default)]
 pub(crate) struct Keys {
     /// Keys by PSK identity.
     pub(crate) by_identity: HashMap<Vec<u8>, v1::ResolvedKey>,
     /// Addresses that sent the identities which were looked up.
     pub(crate) sources: Vec<String>,
-    /// Refuses all requests that create a key.
+    /// Rejects all requests that create a key.
     pub(crate) refuses: bool,
     /// The audit log cannot be written.
     pub(crate) is_full: bool,
@@ -92,7 +92,7 @@ pub(crate) const FOREVER_MS: i64 = 4_000_000_000_000;
 impl Keys {
     fn answer(&mut self, kind: Option<keys_question::Kind>) -> Option<keys_answer::Kind> {
         use keys_answer::Kind;
-        match kind.expect("a question") {
+        match kind.expect("a query") {
             keys_question::Kind::ResolveKey(question) => {
                 self.sources.push(question.source);
                 self.by_identity.get(question.identity.as_ref()).cloned().map(Kind::Resolved)
@@ -127,7 +127,7 @@ impl Keys {
                 self.audit_events.push(event);
                 None
             }
-            other => panic!("no edge asks this: {other:?}"),
+            other => panic!("unexpected query from an edge: {other:?}"),
         }
     }
 }
@@ -192,7 +192,7 @@ impl Node {
         self.expiring_token(token, entity, 0);
     }
 
-    /// Adds a token that expires at this time since 1970.
+    /// Adds a token that expires at this Unix time in milliseconds.
     pub(crate) fn expiring_token(&self, token: &str, entity: &str, expires_ms: i64) {
         let record = v1::Token { entity: entity.to_owned(), expires_ms };
         self.tokens.lock().expect("no panic").insert(sha256(token), record);
@@ -209,7 +209,7 @@ impl Node {
         self.revoked.send_modify(|revoked| revoked.push(sha256(token)));
     }
 
-    /// Sets whether questions about tokens are refused.
+    /// Sets whether token lookups fail.
     pub(crate) fn keys_fail(&self, fail: bool) {
         self.keys_fail.store(fail, Ordering::Relaxed);
     }
@@ -240,12 +240,12 @@ impl Node {
         answer::What::Keys(v1::KeysAnswer { kind }.into())
     }
 
-    /// True once an edge has asked for closures.
+    /// Returns true once an edge has polled for revocations.
     pub(crate) fn is_followed(&self) -> bool {
         self.is_followed.load(Ordering::Relaxed)
     }
 
-    /// Returns the closures after number `after`: sessions first, then tokens.
+    /// Returns the revocations after number `after`: sessions first, then tokens.
     async fn closures(&self, after: u64, hold: Duration) -> v1::Closures {
         let until = tokio::time::Instant::now() + hold;
         loop {
@@ -271,12 +271,12 @@ impl Node {
         self.requests.lock().expect("no panic").clone()
     }
 
-    /// Answers the next writes with these statuses.
+    /// Responds to the next writes with these statuses.
     pub(crate) fn answer_writes(&self, statuses: &[StatusCode]) {
         self.statuses.lock().expect("no panic").extend(statuses);
     }
 
-    /// Gives the next poll a notify of this subscription, with this number.
+    /// Gives the next poll a notification from this subscription, with this sequence number.
     pub(crate) fn offer(&self, sequence: u64, subscription: &str) {
         let reference = ("subscriptionReference", Value::Text(subscription.to_owned()));
         let status = ("statusCode", Value::Text("STATUS_OK".to_owned()));
@@ -286,7 +286,7 @@ impl Node {
         *self.message.lock().expect("no panic") = Some(v1::Polled { response, sequence });
     }
 
-    /// Gives every collection this many members, 10 on a page, and deletes it after this many answers.
+    /// Gives every collection this many members, 10 per page, and deletes it after this many responses.
     pub(crate) fn list(&self, members: usize, answers: usize) {
         *self.members.lock().expect("no panic") = (members, answers);
     }
@@ -331,11 +331,11 @@ impl Node {
         };
         *answers = answers_left;
         let from = match listing {
-            Listing::Whole => panic!("an edge asks for pages"),
+            Listing::Whole => panic!("an edge always requests pages"),
             Listing::First => 0,
             Listing::From(place) => {
                 let after = place.after.as_deref().and_then(|after| after.strip_prefix('c'));
-                after.and_then(|number| number.parse::<usize>().ok()).expect("a name that was told") + 1
+                after.and_then(|number| number.parse::<usize>().ok()).expect("a name from the previous page") + 1
             }
         };
         let to = (from + 10).min(*members);
@@ -375,11 +375,11 @@ impl Node {
                     .push(format!("taken {} of {channel}", taken.sequence));
                 status(StatusCode::Ok)
             }
-            other => panic!("no edge asks this: {other:?}"),
+            other => panic!("unexpected query from an edge: {other:?}"),
         }
     }
 
-    /// Hands a delivery to the first edge that has a stream.
+    /// Dispatches a delivery to the first edge that has a stream.
     pub(crate) async fn deliver(&self, job: u64, contact: &str) {
         let job = v1::DeliveryJob {
             job,
@@ -411,7 +411,7 @@ impl Node {
         (result.job, result.http_status)
     }
 
-    /// Stores an instance, of which observers hear.
+    /// Stores an instance and notifies the watches.
     pub(crate) fn arrive(&self, container: &Path, value: &str, is_retained: bool) {
         static LAST: AtomicI64 = AtomicI64::new(1_798_027_200_000);
         let sequence = LAST.fetch_add(1, Ordering::Relaxed);
@@ -456,12 +456,12 @@ impl Node {
         self.is_full_of_watches.store(true, Ordering::Relaxed);
     }
 
-    /// Returns the number of observers.
+    /// Returns the number of open watches.
     pub(crate) fn observers(&self) -> usize {
         self.arrivals.receiver_count()
     }
 
-    /// Answers a request for the session of an MQTT client.
+    /// Handles a request for an MQTT client's session.
     fn session(&self, request: RequestPrimitive) -> ResponsePrimitive {
         let mut sessions = self.sessions.lock().expect("no panic");
         let segments = request.target.segments();
@@ -499,7 +499,7 @@ impl Node {
                 });
                 return v1::Answer { correlation: submission.correlation, what };
             }
-            None => panic!("nothing is asked"),
+            None => panic!("empty submission"),
         };
         let request = convert::request_from_bytes(bytes).expect("a request");
         if request.target.segments().iter().any(|segment| segment == "$mqtt") {
@@ -630,7 +630,7 @@ impl directory_server::Directory for Node {
     }
 }
 
-/// Returns the members from a time on as instances, and nothing more.
+/// Streams the members created at or after `since_ms` as instances, then stays idle.
 fn members_since(
     container: Option<v1::Path>,
     members: u64,

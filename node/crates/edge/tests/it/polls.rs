@@ -1,4 +1,4 @@
-//! Long polls: how long an edge holds them, and when it confirms a message.
+//! Long polls: how long an edge holds them, and when it acknowledges a message.
 
 use super::*;
 use banyan_testkit::wait::until;
@@ -25,7 +25,7 @@ fn confirmations(node: &Node) -> usize {
 }
 
 #[tokio::test]
-async fn a_message_comes_in_the_pollers_format_and_is_confirmed_once_it_went_out() {
+async fn a_message_uses_the_requested_format_and_is_acknowledged_once_it_is_sent() {
     let (node, edge) = edge(|_| {}).await;
     node.offer(7, "/m2m/containers/c/subscriptions/s");
     let answer = ask(edge.http, POLL, "").await;
@@ -55,14 +55,14 @@ async fn a_poll_is_held_longer_than_a_request_and_ends_with_408() {
 }
 
 #[tokio::test]
-async fn a_message_that_no_connection_took_is_not_confirmed() {
+async fn a_message_that_no_connection_received_is_not_acknowledged() {
     let (node, edge) = edge(|_| {}).await;
     let mut socket = TcpStream::connect(edge.http).await.expect("a listener");
     let head = format!("{}\r\nHost: h\r\n\r\n", POLL.replace('\n', "\r\n"));
     socket.write_all(head.as_bytes()).await.expect("a reader");
     until_seen(&node, &format!("poll {CHANNEL}/poll by /m2m/applications/na")).await;
     drop(socket);
-    // The poll ends with its connection: the edge stops asking for it.
+    // Closing the connection cancels the poll: the edge stops polling the node.
     let quiet = async {
         loop {
             let before = node.requests().len();
@@ -72,7 +72,7 @@ async fn a_message_that_no_connection_took_is_not_confirmed() {
             }
         }
     };
-    timeout(Duration::from_secs(10), quiet).await.expect("the poll goes on without its poller");
+    timeout(Duration::from_secs(10), quiet).await.expect("the poll stops when its client disconnects");
     node.offer(7, "/m2m/containers/c/subscriptions/s");
     assert_eq!(confirmations(&node), 0);
     let answer = ask(edge.http, POLL, "").await;
@@ -80,9 +80,9 @@ async fn a_message_that_no_connection_took_is_not_confirmed() {
     until_seen(&node, &format!("taken 7 of {CHANNEL}")).await;
 }
 
-/// As `nc -N` does: its connection looks like that of a client that is gone.
+/// The client behaves like `nc -N`, whose connection looks like that of a client that is gone.
 #[tokio::test]
-async fn a_poller_that_ends_its_sending_side_gets_what_comes_soon() {
+async fn a_half_closed_poll_gets_a_message_that_arrives_soon() {
     let (node, edge) = edge(|_| {}).await;
     let poll = async || {
         let mut socket = TcpStream::connect(edge.http).await.expect("a listener");
@@ -105,7 +105,7 @@ async fn a_poller_that_ends_its_sending_side_gets_what_comes_soon() {
 }
 
 #[tokio::test]
-async fn polls_have_a_bound_of_their_own_and_are_released_when_the_edge_stops() {
+async fn polls_have_their_own_limit_and_are_released_when_the_edge_stops() {
     let (node, edge) = edge(|config| config.limits.polls_max = 1).await;
     let address = edge.http;
     let poll = tokio::spawn(async move { ask(address, POLL, "").await });

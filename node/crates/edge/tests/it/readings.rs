@@ -15,13 +15,13 @@ async fn readings(edge: &Running, query: &str) -> String {
     ask(edge.http, &request, "").await
 }
 
-/// Returns the values in an answer, which are numbers from 1 on.
+/// Returns the values in a response, which are numbers starting at 1.
 fn values(answer: &str) -> Vec<usize> {
     answer.lines().filter_map(|line| line.split(',').nth(2)?.parse().ok()).collect()
 }
 
 #[tokio::test]
-async fn all_that_is_selected_is_written_as_it_comes() {
+async fn selected_readings_are_streamed_page_by_page() {
     let (node, edge) = edge().await;
     node.list(10, 1);
     let answer = readings(&edge, "format=csv").await;
@@ -38,7 +38,7 @@ async fn all_that_is_selected_is_written_as_it_comes() {
 }
 
 #[tokio::test]
-async fn the_newest_need_one_page_and_a_limit_tells_what_is_next() {
+async fn the_newest_readings_need_one_page_and_a_limit_adds_a_next_link() {
     let (node, edge) = edge().await;
     node.list(95, usize::MAX);
     assert_eq!(values(&readings(&edge, "newest=3&format=csv").await), [95, 94, 93]);
@@ -51,11 +51,11 @@ async fn the_newest_need_one_page_and_a_limit_tells_what_is_next() {
 }
 
 #[tokio::test]
-async fn readings_that_may_not_go_on_break_off() {
+async fn a_response_with_readings_is_aborted_when_a_later_page_fails() {
     let (node, edge) = edge().await;
     node.list(95, 5);
     let answer = readings(&edge, "format=csv").await;
-    // The last ones of a page wait for those with the same time.
+    // The last reading of a page is held back, because the next page may have more with the same time.
     assert_eq!(values(&answer).len(), 49);
     assert!(!answer.ends_with("0\r\n\r\n"), "{answer}");
     assert!(readings(&edge, "").await.starts_with("HTTP/1.1 404"));

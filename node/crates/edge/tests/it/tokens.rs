@@ -1,4 +1,4 @@
-//! Bearer tokens of the cluster: cached, removed, and the answer when they cannot be looked up.
+//! The cluster's bearer tokens: caching, revocation, and the response when a lookup fails.
 
 use super::{Running, ask, node::Node, start_with, until_ready};
 use banyan_testkit::http::status_of;
@@ -34,7 +34,7 @@ fn lookups(node: &Node) -> usize {
 }
 
 #[tokio::test]
-async fn a_token_is_asked_for_once_and_a_revoked_one_is_forgotten() {
+async fn a_token_is_looked_up_once_and_a_revoked_one_is_evicted() {
     let node = Node::without_map().await;
     node.list(1, usize::MAX);
     let edge = start_with_tokens(&node).await;
@@ -44,9 +44,9 @@ async fn a_token_is_asked_for_once_and_a_revoked_one_is_forgotten() {
             sleep(Duration::from_millis(5)).await;
         }
     };
-    timeout(Duration::from_secs(10), following).await.expect("closures are never asked for");
+    timeout(Duration::from_secs(10), following).await.expect("the edge polls for revocations");
 
-    // Several requests at once, and another one later.
+    // Several concurrent requests, and another one later.
     let token_a = token('A');
     let all = futures_util::future::join_all((0..8).map(|_| status(&edge, &token_a))).await;
     assert_eq!(all, [200; 8]);
@@ -65,11 +65,11 @@ async fn a_token_is_asked_for_once_and_a_revoked_one_is_forgotten() {
             sleep(Duration::from_millis(5)).await;
         }
     };
-    timeout(Duration::from_secs(1), refused).await.expect("still accepted");
+    timeout(Duration::from_secs(1), refused).await.expect("the revoked token is rejected");
 }
 
 #[tokio::test]
-async fn a_token_that_nobody_can_be_asked_about_is_503_and_not_remembered() {
+async fn a_failed_token_lookup_returns_503_and_is_not_cached() {
     let node = Node::without_map().await;
     node.list(1, usize::MAX);
     let edge = start_with_tokens(&node).await;

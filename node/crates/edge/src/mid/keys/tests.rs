@@ -1,4 +1,4 @@
-//! The look-up of keys, against a group that counts the questions.
+//! Key lookups against a fake key group that counts the queries.
 
 use super::*;
 use banyan_client::keys::{Closure, Secret};
@@ -9,7 +9,7 @@ use banyan_model::{
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::sync::Semaphore;
 
-/// Knows the identity `known`; answers when the gate lets it.
+/// A fake key group that knows the identity `known`, and responds when the gate has a permit.
 struct Group {
     lookups: AtomicUsize,
     gate: Semaphore,
@@ -23,7 +23,7 @@ const KMR: KeyRef = KeyRef::Kmr { node: NODE, index: 1 };
 impl KeySource for Arc<Group> {
     async fn resolve(&self, identity: &[u8], source: &str) -> Result<Option<ResolvedKey>, RequestError> {
         self.lookups.fetch_add(1, Ordering::SeqCst);
-        assert_eq!(source, PEER, "who tries is told");
+        assert_eq!(source, PEER, "the query carries the peer's address");
         let is_known = identity == b"known" && !*self.is_closed.lock();
         self.gate.acquire().await.expect("open").forget();
         let expires = Timestamp(now().0 + 3_600_000);
@@ -55,7 +55,7 @@ async fn is_found(keys: &Arc<Keys<Arc<Group>>>, identity: &[u8]) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_key_is_kept_for_a_minute_and_nobody_for_five_seconds() {
+async fn a_key_is_cached_for_a_minute_and_an_unknown_identity_for_five_seconds() {
     let (group, sessions, keys) = bench();
     let lookups = || group.lookups.load(Ordering::SeqCst);
     for (identity, found, kept) in [(&b"known"[..], true, 60), (b"nobody", false, 5)] {
@@ -73,7 +73,7 @@ async fn a_key_is_kept_for_a_minute_and_nobody_for_five_seconds() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_kept_does_not_count_while_nobody_tells_what_was_closed() {
+async fn the_cache_is_bypassed_while_no_revocation_updates_arrive() {
     let (group, _, keys) = bench();
     assert!(is_found(&keys, b"known").await);
     tokio::time::advance(Duration::from_secs(3)).await;
@@ -82,7 +82,7 @@ async fn what_is_kept_does_not_count_while_nobody_tells_what_was_closed() {
 }
 
 #[tokio::test]
-async fn who_asks_the_same_at_the_same_time_asks_once_and_a_gone_asker_is_followed() {
+async fn concurrent_lookups_share_one_query_and_a_waiter_takes_over_after_an_abort() {
     let (group, _, keys) = bench();
     group.gate.forget_permits(1_000);
     let first = tokio::spawn({
@@ -98,7 +98,7 @@ async fn who_asks_the_same_at_the_same_time_asks_once_and_a_gone_asker_is_follow
     while group.lookups.load(Ordering::SeqCst) == 0 {
         tokio::task::yield_now().await;
     }
-    // If the asking handshake is aborted, another one asks.
+    // If the handshake that runs the query is aborted, another one takes over.
     first.abort();
     assert!(first.await.unwrap_err().is_cancelled());
     group.gate.add_permits(1_000);
@@ -124,7 +124,7 @@ async fn a_revocation_evicts_only_its_own_keys() {
 }
 
 #[tokio::test]
-async fn a_key_that_is_closed_while_it_is_looked_up_opens_nothing() {
+async fn a_key_that_is_revoked_during_its_lookup_opens_no_session() {
     let (group, sessions, keys) = bench();
     group.gate.forget_permits(1_000);
     let lookup = tokio::spawn({
@@ -137,14 +137,14 @@ async fn a_key_that_is_closed_while_it_is_looked_up_opens_nothing() {
     *group.is_closed.lock() = true;
     sessions.close(&[Closure::Key(KMR)]);
     keys.forget();
-    // The answer that was under way says that the identity is known.
+    // The response in flight still reports the identity as known.
     group.gate.add_permits(1_000);
     assert!(!lookup.await.expect("no panic"));
     assert_eq!(group.lookups.load(Ordering::SeqCst), 2);
 }
 
 #[tokio::test]
-async fn a_flood_of_unknown_identities_has_a_bound_and_displaces_nobody() {
+async fn a_flood_of_unknown_identities_is_bounded_and_evicts_no_known_key() {
     let (group, _, keys) = bench();
     group.gate.add_permits(ENTRIES_MAX * 2);
     assert!(is_found(&keys, b"known").await);

@@ -181,7 +181,7 @@ async fn a_deleted_application_is_not_recreated_by_its_open_connection() {
     device.publish(1, "power", "1").await;
     assert_eq!(device.answer().await, Some([0x40, 2, 0, 1]));
     assert_eq!(registrations(), 1);
-    // A container that is missing alone is created.
+    // If only the container is missing, it is created.
     node.answer_writes(&[StatusCode::NotFound]);
     device.publish(2, "energy", "1").await;
     assert_eq!(device.answer().await, Some([0x40, 2, 0, 2]));
