@@ -1,4 +1,5 @@
-//! The released HTTP client, which also sends to `coap://` addresses. The client of `banyan-http` needs a transport for that.
+//! The released HTTP client, which also supports `coap://` addresses. The `banyan-http` client needs a transport for
+//! those.
 
 use banyan_coap::protocol::CoapTransport;
 use banyan_http::{AnswerBody, Caller, ClientConfig, SendError};
@@ -7,7 +8,7 @@ use http::{Request, Response};
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tokio::sync::Semaphore;
 
-/// An HTTP/1.1 client over pooled connections. It sends requests for `coap://` as CoAP, and is cheap to clone.
+/// An HTTP/1.1 client with a connection pool. It sends `coap://` requests over CoAP, and is cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Client(banyan_http::Client);
 

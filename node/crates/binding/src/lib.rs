@@ -1,4 +1,4 @@
-//! The paths that this crate had in releases 0.1.0 to 0.3.0 (docs/decisions/0089).
+//! Re-exports that preserve this crate's paths from releases 0.1.0 to 0.3.0 (docs/decisions/0089).
 //!
 //! The code is in `banyan-net`, `banyan-http`, `banyan-coap` and `banyan-mqtt`. Nothing in the product depends on this crate, and
 //! it gets no new names.
@@ -91,7 +91,7 @@ pub mod mqtt {
     }
 }
 
-/// Sessions of mId.
+/// mId sessions.
 pub mod session {
     pub use crate::renamed::session::*;
     pub use banyan_net::session::{Connection, CreationGuard, Key, KeyOwner, Session};
