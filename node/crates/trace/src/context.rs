@@ -1,4 +1,4 @@
-//! The current trace step of a task or call, available without being passed on explicitly.
+//! The current span of a task or call, available without being passed explicitly.
 
 use banyan_model::Trace;
 
@@ -6,17 +6,17 @@ tokio::task_local! {
     static CURRENT: Option<Trace>;
 }
 
-/// Returns the current step; `None` if it is not traced.
+/// Returns the current span's context; `None` if the request is not traced.
 pub fn current() -> Option<Trace> {
     CURRENT.try_with(|trace| *trace).ok().flatten()
 }
 
-/// Runs a future as a part of a step.
+/// Runs a future inside a span.
 pub fn within<F: Future>(trace: Option<Trace>, work: F) -> impl Future<Output = F::Output> {
     CURRENT.scope(trace, work)
 }
 
-/// Runs a function as a part of a step. Tasks that it spawns are not a part of it.
+/// Runs a function inside a span. Tasks that it spawns do not inherit the span.
 pub fn during<T>(trace: Option<Trace>, work: impl FnOnce() -> T) -> T {
     match trace {
         None => work(),
@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_step_is_known_to_what_is_a_part_of_it() {
+    async fn the_current_span_is_visible_only_inside_its_scope() {
         let trace = Some(Trace { id: 1, step: 2 });
         assert_eq!(current(), None);
         let seen = within(trace, async {

@@ -1,4 +1,4 @@
-//! Exports steps to a collector, in batches, on a thread of its own. Steps that the collector cannot take in time are
+//! Exports spans to a collector, in batches, on a dedicated thread. Spans that the collector cannot accept in time are
 //! dropped; no request ever waits for it.
 
 use opentelemetry_otlp::{ExporterBuildError, SpanExporter, WithExportConfig};
@@ -8,16 +8,16 @@ use opentelemetry_sdk::{
 };
 use std::{env, sync::OnceLock, time::Duration};
 
-/// Variables with names defined by OpenTelemetry.
+/// Environment variables defined by OpenTelemetry.
 const ENDPOINT: [&str; 2] = ["OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_EXPORTER_OTLP_ENDPOINT"];
 const PROTOCOL: [&str; 2] = ["OTEL_EXPORTER_OTLP_TRACES_PROTOCOL", "OTEL_EXPORTER_OTLP_PROTOCOL"];
 const EXPORTER: &str = "OTEL_TRACES_EXPORTER";
 const SAMPLER: &str = "OTEL_TRACES_SAMPLER";
 const SHARE: &str = "OTEL_TRACES_SAMPLER_ARG";
-/// Time that the collector has for taking the last steps.
+/// Timeout for flushing the last spans to the collector.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// One for each process, like its log.
+/// The exporter is process-wide, like the logger.
 static EXPORT: OnceLock<Export> = OnceLock::new();
 
 struct Export {
@@ -29,24 +29,24 @@ struct Export {
 /// The reason why tracing did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The share of outside requests to trace is invalid.
-    #[error("{SHARE} is {0:?}, not a share from 0 to 1")]
+    /// The sampling ratio for external requests is invalid.
+    #[error("{SHARE} is {0:?}, not a ratio between 0 and 1")]
     Share(String),
     /// Only plain gRPC is supported, because a collector runs next to its processes.
-    #[error("{0} is not http://HOST:PORT of a collector")]
+    #[error("{0} is not a valid collector address (expected http://HOST:PORT)")]
     Endpoint(String),
     /// The exporter could not be created.
-    #[error("failed to set up the export of traces")]
+    #[error("failed to set up the trace exporter")]
     Exporter(#[from] ExporterBuildError),
 }
 
-/// Steps are exported while this exists. [`ExportGuard::end`] sends the last ones.
+/// Spans are exported while this guard exists. [`ExportGuard::end`] flushes the last ones.
 #[derive(Debug)]
 #[must_use]
 pub struct ExportGuard(());
 
-/// Exports traces if the environment names a collector. Must be called in a tokio runtime, once for each process.
-/// Settings that this program does not support are logged, because a platform may set them for all its programs.
+/// Exports traces if the environment names a collector. Must be called in a tokio runtime, once per process.
+/// Unsupported settings are only logged, because a platform may set them for all its processes.
 ///
 /// # Errors
 /// [`StartError::Exporter`].
@@ -54,10 +54,10 @@ pub fn start(program: &'static str) -> Result<Option<ExportGuard>, StartError> {
     let variable = |name: &str| env::var(name).ok().filter(|value| !value.is_empty());
     let ExportSettings { endpoint, share, ignored } = read_settings(&variable);
     for why in ignored {
-        tracing::warn!(why, "a variable of OpenTelemetry is not followed");
+        tracing::warn!(why, "ignoring an OpenTelemetry environment variable");
     }
     let Some(endpoint) = endpoint else { return Ok(None) };
-    // The exporter reads further variables by itself.
+    // The exporter reads other variables itself.
     let exporter = SpanExporter::builder().with_tonic().with_endpoint(endpoint).build()?;
     let mut processor = BatchSpanProcessor::builder(exporter).build();
     // OTEL_SERVICE_NAME and OTEL_RESOURCE_ATTRIBUTES take precedence over this.
@@ -70,12 +70,12 @@ pub fn start(program: &'static str) -> Result<Option<ExportGuard>, StartError> {
     Ok(Some(ExportGuard(())))
 }
 
-/// The settings in the variables.
+/// The settings from the environment variables.
 #[derive(Debug, Default, PartialEq)]
 struct ExportSettings {
     /// The address of the collector; `None` if nothing is exported.
     endpoint: Option<String>,
-    /// The share of requests to trace.
+    /// The fraction of requests to trace.
     share: f64,
     /// The reasons why variables are ignored.
     ignored: Vec<String>,
@@ -90,16 +90,16 @@ fn read_settings(variable: &dyn Fn(&str) -> Option<String>) -> ExportSettings {
         return settings;
     };
     if !exporter.split(',').any(|one| one.trim() == "otlp") {
-        settings.ignored.push(format!("{EXPORTER} is {exporter:?}, and only otlp is spoken: no traces"));
+        settings.ignored.push(format!("{EXPORTER} is {exporter:?}, but only otlp is supported; tracing is disabled"));
         return settings;
     }
     if !endpoint.starts_with("http://") {
-        settings.ignored.push(format!("{}: no traces", StartError::Endpoint(endpoint)));
+        settings.ignored.push(format!("{}; tracing is disabled", StartError::Endpoint(endpoint)));
         return settings;
     }
     let protocol = PROTOCOL.into_iter().find_map(variable).unwrap_or_else(|| "grpc".to_owned());
     if protocol != "grpc" {
-        settings.ignored.push(format!("{} is {protocol:?}, and traces go by grpc", PROTOCOL[1]));
+        settings.ignored.push(format!("{} is {protocol:?}, but only grpc is supported; using grpc", PROTOCOL[1]));
     }
     // Collectors accept OTLP over HTTP on the first port, and over gRPC on the second.
     let by_http = endpoint.trim_end_matches('/').strip_suffix(":4318");
@@ -113,7 +113,7 @@ fn read_settings(variable: &dyn Fn(&str) -> Option<String>) -> ExportSettings {
         "always_on" => {}
         kind => {
             if kind != "traceidratio" {
-                settings.ignored.push(format!("{SAMPLER} is {sampler:?}: the share of {SHARE} is traced"));
+                settings.ignored.push(format!("{SAMPLER} is {sampler:?}, which is not supported; sampling by the ratio in {SHARE}"));
             }
             let share = variable(SHARE);
             let read = share.as_deref().map(|text| text.trim().parse().ok());
@@ -121,7 +121,7 @@ fn read_settings(variable: &dyn Fn(&str) -> Option<String>) -> ExportSettings {
                 Some(Some(share)) => settings.share = share,
                 Some(None) => {
                     let error = StartError::Share(share.unwrap_or_default());
-                    settings.ignored.push(format!("{error}: all requests are traced"));
+                    settings.ignored.push(format!("{error}; tracing all requests"));
                 }
                 None => {}
             }
@@ -131,7 +131,7 @@ fn read_settings(variable: &dyn Fn(&str) -> Option<String>) -> ExportSettings {
 }
 
 impl ExportGuard {
-    /// Sends the remaining steps; waits for the collector for two seconds at most.
+    /// Flushes the remaining spans, waiting at most two seconds for the collector.
     pub async fn end(self) {
         let ended = tokio::task::spawn_blocking(|| {
             EXPORT.get().map(|export| export.processor.shutdown_with_timeout(PATIENCE))
@@ -158,8 +158,8 @@ pub(crate) fn sampled_id(trace_id: Option<u128>) -> Option<u128> {
     is_below(id, export.below).then_some(id)
 }
 
-/// Returns the limit below which this share of all ids is. OpenTelemetry's TraceIdRatioBased chooses the same traces in Go and
-/// Rust, but others in Java.
+/// Returns the threshold below which this fraction of all ids lies. OpenTelemetry's TraceIdRatioBased samples the same
+/// traces in Go and Rust, but different ones in Java.
 fn below(share: f64) -> u64 {
     (share * (1_u64 << 63) as f64) as u64
 }
@@ -173,7 +173,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn variables_that_a_platform_sets_for_all_keep_no_program_from_starting() {
+    fn unsupported_variables_do_not_prevent_startup() {
         let collector = "OTEL_EXPORTER_OTLP_ENDPOINT=http://c:4317";
         for (variables, endpoint, share, ignored) in [
             ("", None, 1.0, 0),
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_share_of_all_traces_is_chosen() {
+    fn the_configured_fraction_of_traces_is_sampled() {
         let ids = |share| (0..10_000).filter(|_| is_below(rand::random(), below(share))).count();
         assert_eq!((ids(0.0), ids(1.0)), (0, 10_000));
         assert!((50..200).contains(&ids(0.01)));

@@ -1,7 +1,8 @@
-//! Tracing of requests, step by step across processes: W3C Trace Context, exported with OTLP.
+//! Distributed request tracing: W3C Trace Context, exported with OTLP.
 //!
 //! The edge decides which requests are traced. A traced request carries a [`Trace`] from process to process, into the
-//! log and out of the outbox; each component exports its own [`Step`]. For other requests nothing is created or sent.
+//! log and out of the outbox; each component exports its own span ([`Step`]). For other requests, nothing is created or
+//! sent.
 
 pub use renamed::*;
 

@@ -1,4 +1,4 @@
-//! One step of a trace.
+//! One span of a trace.
 
 use crate::export;
 use banyan_model::Trace;
@@ -9,10 +9,10 @@ use opentelemetry::{
 use opentelemetry_sdk::trace::SpanData;
 use std::time::{Duration, Instant, SystemTime};
 
-/// The relation of a step to other processes.
+/// The span kind: how a span relates to other processes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
-    /// Answers a request of another process.
+    /// Handles a request from another process.
     Server,
     /// Sends a request to another process.
     Client,
@@ -20,7 +20,7 @@ pub enum Kind {
     Own,
 }
 
-/// A step in progress; it is exported when dropped.
+/// A span in progress; it is exported when dropped.
 #[derive(Debug)]
 pub struct Step {
     trace: Trace,
@@ -33,8 +33,8 @@ pub struct Step {
 }
 
 impl Step {
-    /// Starts the first step of a request from outside, with its header `traceparent` if there is one. `None`: the
-    /// request is not traced.
+    /// Starts the first span of an external request, continuing its `traceparent` header if there is one. Returns
+    /// `None` if the request is not sampled.
     pub fn first(kind: Kind, name: &'static str, traceparent: Option<&str>) -> Option<Step> {
         if !export::is_on() {
             return None;
@@ -44,13 +44,13 @@ impl Step {
         Some(Step::new(id, parent.map(|trace| trace.step), kind, name))
     }
 
-    /// Starts a step of a trace. `None`: there is no trace, or this process exports none.
+    /// Starts a child span. Returns `None` if there is no trace, or if this process exports no traces.
     pub fn of(trace: Option<Trace>, kind: Kind, name: &'static str) -> Option<Step> {
         let trace = trace.filter(|_| export::is_on())?;
         Some(Step::new(trace.id, Some(trace.step), kind, name))
     }
 
-    /// Exports a finished step that began at `began`.
+    /// Exports a finished span that started at `began`.
     pub fn since(trace: Option<Trace>, name: &'static str, began: Instant) {
         if let Some(mut step) = Step::of(trace, Kind::Own, name) {
             step.began = ago(began.elapsed());
@@ -62,7 +62,7 @@ impl Step {
         Step { trace, parent, kind, name, began: SystemTime::now(), notes: Vec::new(), failure: None }
     }
 
-    /// Returns the trace context to pass on to everything that this step causes.
+    /// Returns the trace context to propagate to everything that this span causes.
     pub fn trace(&self) -> Trace {
         self.trace
     }
@@ -72,7 +72,7 @@ impl Step {
         self.notes.push(KeyValue::new(name, value));
     }
 
-    /// Marks the step as failed.
+    /// Marks the span as failed.
     pub fn fail(&mut self, why: impl Into<String>) {
         self.failure = Some(why.into());
     }
