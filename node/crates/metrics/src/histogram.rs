@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-/// Bucket limits in nanoseconds.
+/// Upper bucket bounds in nanoseconds.
 const TIMES: &[u64] = &[
     100_000,
     250_000,
@@ -28,10 +28,10 @@ const TIMES: &[u64] = &[
 ];
 const NUMBERS: &[u64] = &[1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1_024, 2_048, 4_096];
 
-/// A histogram that, unlike the one of the library, takes no lock.
+/// A lock-free histogram. The one in `prometheus_client` takes a lock.
 #[derive(Debug)]
 pub struct Histogram {
-    /// The upper limit of each bucket except the last, which has none.
+    /// The upper bound of each bucket except the last, which has none.
     bounds: &'static [u64],
     /// Factor between the recorded values and the exported unit.
     unit: f64,
@@ -86,8 +86,8 @@ impl Histogram {
     }
 }
 
-/// Returns the time within which a share of durations ended, interpolated as by Prometheus; `None` without durations.
-/// `counts`: their number in each bucket of [`Histogram::of_times`].
+/// Returns the `share` quantile of the durations, interpolated as in Prometheus; `None` if there are no durations.
+/// `counts` has the number of durations in each bucket of [`Histogram::of_times`].
 pub fn time_within(counts: &[u64], share: f64) -> Option<Duration> {
     let all: u64 = counts.iter().sum();
     let mut missing = all as f64 * share;
@@ -100,7 +100,7 @@ pub fn time_within(counts: &[u64], share: f64) -> Option<Duration> {
         missing -= count as f64;
         lower = upper;
     }
-    // Longer than the last limit.
+    // The quantile is above the last bound.
     (all > 0).then(|| Duration::from_nanos(lower))
 }
 
@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_share_of_the_durations_ends_within_a_time() {
+    fn quantiles_are_interpolated_within_buckets() {
         let times = Histogram::of_times();
         assert_eq!(time_within(&times.counts(), 0.5), None);
         for micros in [50, 200, 200, 200, 20_000_000] {

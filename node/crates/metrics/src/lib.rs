@@ -1,8 +1,8 @@
-//! Metrics: counters, and the page that Prometheus reads.
+//! Metrics: counters, and the page that Prometheus scrapes.
 //!
-//! Each component owns its counters. They are atomics, so counting never makes a request wait for another one. Names
-//! and help texts are given where a program writes its [`Page`]; `docs/metrics.md` lists all metrics, and a test
-//! compares it with the programs.
+//! Each component owns its counters. They are atomics, so counting never makes one request wait for another. Names and
+//! help texts are specified where a binary writes its [`Page`]; `docs/metrics.md` lists all metrics, and a test
+//! compares it with the binaries.
 
 pub use renamed::*;
 

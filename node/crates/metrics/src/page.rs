@@ -1,4 +1,4 @@
-//! Writes metrics with their names, in a text format that the client understands.
+//! Writes named metrics in a text format that the scraper accepts.
 
 use crate::{Counter, Histogram};
 use prometheus_client::{
@@ -28,7 +28,7 @@ pub struct RenderedPage {
     pub text: String,
 }
 
-/// Writes a page: as OpenMetrics if `accept` names it, else in the older text format of Prometheus.
+/// Renders a page: as OpenMetrics if `accept` lists it, otherwise in the older Prometheus text format.
 pub fn write(
     accept: &str,
     tell: impl Fn(&mut Page<'_>) -> fmt::Result + Send + Sync + 'static,
@@ -41,7 +41,7 @@ pub fn write(
     } else {
         (prometheus_text::CONTENT_TYPE, prometheus_text::encode(&mut text, &registry))
     };
-    written.expect("a String takes everything");
+    written.expect("writing to a String cannot fail");
     RenderedPage { content_type, text }
 }
 
@@ -49,7 +49,7 @@ struct PageCollector<T>(T);
 
 impl<T> fmt::Debug for PageCollector<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Teller")
+        f.write_str("PageCollector")
     }
 }
 
@@ -68,15 +68,15 @@ pub fn by<K, V>(
 }
 
 impl Page<'_> {
-    /// Writes a value that may go up and down.
+    /// Writes a gauge.
     ///
     /// # Errors
-    /// Only errors of writing the page.
+    /// Writing to the page failed.
     pub fn gauge(&mut self, name: &str, help: &str, value: impl EncodeGaugeValue) -> fmt::Result {
         self.0.encode_descriptor(name, help, None, MetricType::Gauge)?.encode_gauge(&value)
     }
 
-    /// Writes values that may go up and down, with labels.
+    /// Writes gauges with labels.
     ///
     /// # Errors
     /// As [`Page::gauge`].
@@ -92,7 +92,7 @@ impl Page<'_> {
             .try_for_each(|(labels, value)| metric.encode_family(&labels)?.encode_gauge(&value))
     }
 
-    /// Writes a value that only grows from the start of the program.
+    /// Writes a counter.
     ///
     /// # Errors
     /// As [`Page::gauge`].
@@ -101,7 +101,7 @@ impl Page<'_> {
         metric.encode_counter::<NoLabelSet, _, f64>(&value, None)
     }
 
-    /// Writes values that only grow, with labels.
+    /// Writes counters with labels.
     ///
     /// # Errors
     /// As [`Page::gauge`].
@@ -159,7 +159,7 @@ impl Page<'_> {
             .try_for_each(|(labels, histogram)| histogram.encode(metric.encode_family(&labels)?))
     }
 
-    /// Writes facts that do not change while the program runs, as labels.
+    /// Writes an info metric, whose labels do not change while the process runs.
     ///
     /// # Errors
     /// As [`Page::gauge`].
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn metrics_are_written_in_the_format_that_is_understood() {
+    fn metrics_are_written_in_the_accepted_format() {
         let samples = [
             "# HELP banyan_depth How deep.",
             "# TYPE banyan_depth gauge",

@@ -1,4 +1,4 @@
-//! Metrics of every program: its version, and the resources of its process.
+//! Metrics that every binary exports: its version and its process's resource usage.
 
 use crate::Page;
 use nix::sys::resource::{UsageWho, getrusage};
@@ -10,7 +10,7 @@ use std::{
 /// The unit in which the kernel counts disk reads and writes.
 const SECTOR_BYTES: i64 = 512;
 
-/// A running program.
+/// The name and start time of the running binary.
 #[derive(Debug, Clone, Copy)]
 pub struct Program {
     name: &'static str,
@@ -22,44 +22,44 @@ pub struct Program {
 pub struct ProcessUsage {
     /// Resident memory.
     pub resident_bytes: Option<u64>,
-    /// Processor time of all its threads since the start.
+    /// CPU time of all threads since startup.
     pub cpu_seconds: Option<f64>,
-    /// Bytes read from disks, and written to them.
+    /// Bytes read from disk and written to disk.
     pub disk_bytes: Option<(u64, u64)>,
 }
 
 impl Program {
-    /// Creates the entry of a program that starts now; `name` is the name of its file.
+    /// Records that the process starts now; `name` is the name of its binary.
     pub fn new(name: &'static str) -> Program {
         Program { name, started: SystemTime::now() }
     }
 
-    /// Writes its metrics.
+    /// Writes the build and process metrics.
     ///
     /// # Errors
-    /// Only errors of writing the page.
+    /// Writing to the page failed.
     pub fn tell(&self, page: &mut Page<'_>) -> fmt::Result {
         let labels = [("program", self.name), ("version", env!("CARGO_PKG_VERSION"))];
-        page.info("build", "What runs: always 1.", &labels)?;
+        page.info("build", "Name and version of the binary; always 1.", &labels)?;
         let started = self.started.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
-        page.gauge("process_start_time_seconds", "When the process started, since 1970.", started)?;
+        page.gauge("process_start_time_seconds", "Start time of the process in seconds since the Unix epoch.", started)?;
         let ProcessUsage { resident_bytes, cpu_seconds, disk_bytes } = ProcessUsage::now();
         if let Some(bytes) = resident_bytes {
             page.gauge("process_resident_bytes", "Resident memory of the process.", bytes)?;
         }
         if let Some(seconds) = cpu_seconds {
-            page.counter("process_cpu_seconds", "Processor time of the process.", seconds)?;
+            page.counter("process_cpu_seconds", "CPU time of the process.", seconds)?;
         }
         if let Some((read, written)) = disk_bytes {
-            page.counter("process_read_bytes", "Bytes that the process had read from disks.", read)?;
-            page.counter("process_written_bytes", "Bytes that the process wrote to disks.", written)?;
+            page.counter("process_read_bytes", "Bytes that the process read from disk.", read)?;
+            page.counter("process_written_bytes", "Bytes that the process wrote to disk.", written)?;
         }
         Ok(())
     }
 }
 
 impl ProcessUsage {
-    /// Returns the present resources of this process.
+    /// Returns the current resource usage of this process.
     pub fn now() -> ProcessUsage {
         let usage = getrusage(UsageWho::RUSAGE_SELF).ok();
         let seconds = |time: nix::sys::time::TimeVal| time.tv_sec() as f64 + time.tv_usec() as f64 / 1e6;
@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_process_knows_what_it_takes() {
+    fn a_process_reports_its_resource_usage() {
         assert_eq!(resident_bytes("VmPeak:\t 9 kB\nVmRSS:\t  12 kB\n"), Some(12 * 1024));
         let now = ProcessUsage::now();
         assert!(now.resident_bytes.is_some_and(|bytes| bytes > 100_000), "{now:?}");
