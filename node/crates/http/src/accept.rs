@@ -1,5 +1,5 @@
-//! Accept header (RFC 9110 12.5.1), which decides the format of the answer. Reads ranges and qualities as clients write
-//! them, including `*` and `q=.2`.
+//! Accept header (RFC 9110 12.5.1), which determines the response format. Parses ranges and qualities leniently,
+//! including the `*` and `q=.2` that real clients send.
 
 use banyan_codec::Format;
 use http::{HeaderMap, header};
@@ -39,8 +39,8 @@ impl Accept {
         Accept { ranges: Some(parts.filter_map(Range::read).collect()) }
     }
 
-    /// Returns the format of the answer: the one of higher quality, else the one that is named, else `preferred`.
-    /// `None` if neither is acceptable.
+    /// Returns the response format: the format with the higher quality, else the explicitly named one, else
+    /// `preferred`. `None` if neither XML nor JSON is acceptable.
     pub(super) fn choose(&self, preferred: Format) -> Option<Format> {
         let other = match preferred {
             Format::Xml => Format::Json,
@@ -55,7 +55,7 @@ impl Accept {
         }
     }
 
-    /// Returns the position of the best of several media types; of equal ones the first. `None` if none is acceptable.
+    /// Returns the index of the most preferred media type; the first wins a tie. `None` if none is acceptable.
     pub(super) fn choose_type(&self, media_types: &[&str]) -> Option<usize> {
         let matches = media_types.iter().map(|media_type| self.best(media_type));
         let (at, best) = matches.enumerate().rev().max_by_key(|(_, one)| *one)?;
@@ -110,7 +110,7 @@ impl Range {
     }
 }
 
-/// `0.875` -> 875, `.2` -> 200. An invalid quality does not refuse the type: it counts as 1000.
+/// `0.875` -> 875, `.2` -> 200. An invalid quality counts as 1000 and does not exclude the type.
 fn thousandths(text: &str) -> u16 {
     let quality = text.parse::<f64>().ok().filter(|quality| (0.0..=1.0).contains(quality));
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "0 to 1000")]

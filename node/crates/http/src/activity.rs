@@ -1,4 +1,4 @@
-//! State of one connection that its parts share: the requests under way, and whether the client still sends.
+//! Shared state of one connection: its in-flight requests, and whether the client has half-closed it.
 
 use std::{
     net::SocketAddr,
@@ -14,16 +14,16 @@ use tokio::{
 };
 
 tokio::task_local! {
-    /// Connection of the request that the current task answers.
+    /// Connection of the request that the current task handles.
     static CONNECTION: Arc<Activity>;
 }
 
-/// Resolves when the client of the current request ended its sending side at least `patience` ago; never outside of a
-/// [`crate::Server`].
+/// Resolves `patience` after the client of the current request has half-closed its connection; never resolves outside
+/// of a [`crate::Server`].
 ///
-/// A client that ends its sending side may still read (`nc -N`), or be gone: the operating system reports both in the
-/// same way, and the difference shows only when something is written. So each request is answered, but work that waits
-/// for events should not wait for such a client any longer.
+/// A client that has half-closed may still be reading (`nc -N`) or may be gone. The operating system reports both cases
+/// in the same way, and only a write reveals the difference. Every request therefore gets a response, but long polls
+/// should stop waiting for events on behalf of such a client.
 pub async fn sending_ended(patience: Duration) {
     match connection() {
         Some(connection) => {
@@ -39,7 +39,7 @@ pub(super) fn connection() -> Option<Arc<Activity>> {
     CONNECTION.try_with(Arc::clone).ok()
 }
 
-/// Returns this end of the current request's connection; `None` outside of a [`crate::Server`].
+/// Returns the local address of the current request's connection; `None` outside of a [`crate::Server`].
 pub(super) fn local_address() -> Option<SocketAddr> {
     CONNECTION.try_with(|connection| connection.local).ok().flatten()
 }
@@ -47,16 +47,16 @@ pub(super) fn local_address() -> Option<SocketAddr> {
 /// Activity of a connection.
 #[derive(Debug)]
 pub(super) struct Activity {
-    /// Address of this end.
+    /// Local address of the connection.
     local: Option<SocketAddr>,
     start: Instant,
-    /// Time when the last request began or was handled.
+    /// Time of the last activity, in milliseconds since `start`.
     last_ms: AtomicU64,
-    /// Requests that the service handles.
+    /// Number of requests that the service is handling.
     in_service: AtomicUsize,
-    /// Requests whose answer the connection has not taken completely.
+    /// Number of requests whose response the connection has not fully consumed.
     unanswered: AtomicUsize,
-    /// Requests since the beginning.
+    /// Total number of requests on this connection.
     request_count: AtomicU64,
     /// Number of the request after which the connection closes; 0 if there is none.
     last_request: AtomicU64,
@@ -83,34 +83,34 @@ impl Activity {
         CONNECTION.scope(self, handling)
     }
 
-    /// Returns the time since the connection is idle; `None` while a request is handled.
+    /// Returns how long the connection has been idle; `None` while a request is being handled.
     pub(super) fn idle_time(&self) -> Option<Duration> {
         let last = Duration::from_millis(self.last_ms.load(Ordering::Relaxed));
         (self.in_service.load(Ordering::Relaxed) == 0).then(|| self.start.elapsed().saturating_sub(last))
     }
 
-    /// Returns the number of requests since the beginning.
+    /// Returns the total number of requests on this connection.
     pub(super) fn request_count(&self) -> u64 {
         self.request_count.load(Ordering::Relaxed)
     }
 
-    /// True if the connection has not taken all answers.
+    /// True if the connection has not yet consumed all responses.
     pub(super) fn is_answering(&self) -> bool {
         self.unanswered.load(Ordering::Relaxed) > 0
     }
 
-    /// Closes the connection after the answer to the request of this number.
+    /// Closes the connection after the response to the request with this number.
     pub(super) fn close_after(&self, request: u64) {
         self.last_request.store(request, Ordering::Relaxed);
     }
 
-    /// Records that the client will send nothing more.
+    /// Records that the client has half-closed the connection.
     pub(super) fn end_sending(&self) {
-        // Set before, if the stream reports its end again.
+        // Already set if the stream reports EOF a second time.
         let _ = self.sending_ended.set(());
     }
 
-    /// Waits until the client has ended its sending side.
+    /// Waits until the client has half-closed the connection.
     pub(super) async fn sending_ended(&self) {
         self.sending_ended.wait().await;
     }
@@ -121,7 +121,7 @@ impl Activity {
     }
 }
 
-/// A request, from its head until the connection has taken the whole answer.
+/// An in-flight request, from its head until the connection has consumed the whole response.
 #[derive(Debug)]
 pub(super) struct OpenRequest {
     connection: Arc<Activity>,
@@ -138,7 +138,7 @@ impl OpenRequest {
         OpenRequest { connection: Arc::clone(connection), number, is_handled: false }
     }
 
-    /// Records that the service has answered.
+    /// Records that the service has returned a response.
     pub(super) fn end_handling(&mut self) {
         if !std::mem::replace(&mut self.is_handled, true) {
             self.connection.touch();
@@ -146,7 +146,7 @@ impl OpenRequest {
         }
     }
 
-    /// Records that the client reads the answer.
+    /// Records that the client is reading the response.
     pub(super) fn touch(&self) {
         self.connection.touch();
     }
@@ -156,7 +156,7 @@ impl OpenRequest {
         self.connection.last_request.load(Ordering::Relaxed) == self.number
     }
 
-    /// True if the client will send nothing more: it may be gone.
+    /// True if the client has half-closed the connection and may be gone.
     pub(super) fn has_sending_ended(&self) -> bool {
         self.connection.sending_ended.initialized()
     }

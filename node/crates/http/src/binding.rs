@@ -1,4 +1,4 @@
-//! Maps one HTTP request to a primitive, and its answer to an HTTP response.
+//! Maps an HTTP request to a request primitive, and the response primitive to an HTTP response.
 
 mod expiry;
 mod head;
@@ -37,27 +37,29 @@ use with_body::{ParsedRequest, ReadingsPart};
 /// Configuration of the mapping.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Config {
-    /// Names of this SCL: the path of sclBase, and the authorities that stand for it (if empty: all).
+    /// Names of this SCL: the sclBase path and the authorities that refer to it (all authorities if empty).
     pub scl: Scl,
     /// Scheme and authority at which clients reach this SCL, as the operator configured them. Default: none.
     pub public_uri: Option<String>,
     /// Edition of the standard in which documents are written. Default V2.1.1.
     pub edition: Edition,
-    /// Reads a form, the media type of `curl -d`, as what its client typed: a document or a text. Default false: a form is the
-    /// content of a contentInstance, with its media type.
+    /// Treats a form body (the default media type of `curl -d`) as a document or plain text. Default false: a form body
+    /// is stored as the content of a contentInstance, with its media type.
     pub plain_forms: bool,
-    /// Limits for one body; a body above `bytes_max` is answered with 413.
+    /// Limits for one body; a body larger than `bytes_max` is rejected with 413.
     pub limits: Limits,
-    /// Time limit from the header to the end of the body. Default 30 s.
+    /// Timeout from the end of the header to the end of the body. Default 30 s.
     pub body_timeout: Duration,
-    /// Minimum rate of a body in octets per second, checked after the first 5 s; a slower one is answered with 408.
-    /// Default 100; 0 disables it. A body that could end in time at this rate always has the whole `body_timeout`.
+    /// Minimum transfer rate of a body in bytes per second, checked after the first 5 s; a slower body is rejected with 408.
+    /// Default 100; 0 disables the check. A body that is small enough to arrive in time at this rate always gets the
+    /// full `body_timeout`.
     pub body_rate_min: u64,
-    /// Limit of all request bodies in memory, in octets; beyond it requests are answered with 503. Default 256 MiB.
+    /// Maximum total size of all request bodies in memory, in bytes; further requests are rejected with 503. Default
+    /// 256 MiB.
     pub bodies_bytes_max: usize,
-    /// Limits of requests per second; beyond them requests are answered with 429.
+    /// Rate limits in requests per second; requests above a limit are rejected with 429.
     pub rates: PerSecond,
-    /// Time without an event after which a live stream has a comment, which keeps proxies from closing it. Default 15 s.
+    /// Idle time after which a live stream sends a comment, so that proxies do not close it. Default 15 s.
     pub comment_interval: Duration,
 }
 
@@ -94,11 +96,12 @@ pub struct Binding<H, I> {
     unclaimed_hosts: UnclaimedHosts,
 }
 
-/// An answer.
-#[allow(clippy::large_enum_variant, reason = "nearly all are ours")]
+/// The result of handling a request.
+#[allow(clippy::large_enum_variant, reason = "nearly all responses are local")]
 enum Answer {
     Ours(Exchange),
-    /// A response that is written already: readings, a live stream, or that of the SCL or application to which the request was passed on.
+    /// A finished HTTP response: readings, a live stream, or the response of the SCL or application to which the
+    /// request was forwarded.
     Whole(Response),
 }
 
@@ -121,7 +124,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         }
     }
 
-    /// Passes requests for other SCLs and applications on through `relay`; without it they are answered with NOT_FOUND.
+    /// Forwards requests for other SCLs and applications through `relay`. Without a relay they fail with NOT_FOUND.
     #[must_use]
     pub fn with_relay(self, relay: impl Into<Relay>) -> Binding<H, I> {
         Binding { relay: Some(relay.into()), ..self }
@@ -133,7 +136,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         Binding { reference_point: Some(point), ..self }
     }
 
-    /// Counts the requests that its limits refuse in `refused`.
+    /// Counts requests that are rejected by a limit in `refused`.
     #[must_use]
     pub fn counting(self, refused: Arc<RefusalCounters>) -> Binding<H, I> {
         Binding { refused, ..self }
@@ -155,13 +158,13 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         &self.config.scl
     }
 
-    /// Shares the limit for bodies in memory with another mapping.
+    /// Shares the memory budget for bodies with another mapping.
     #[must_use]
     pub fn sharing<G, J>(self, with: &Binding<G, J>) -> Binding<H, I> {
         Binding { budget: with.budget.clone(), ..self }
     }
 
-    /// Returns the limit for bodies in memory, for protocols other than HTTP.
+    /// Returns the memory budget for bodies, for use by protocols other than HTTP.
     pub fn budget(&self) -> &Budget {
         &self.budget
     }
@@ -276,7 +279,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         }
     }
 
-    /// Passes a request on to the address that the tree has named.
+    /// Forwards a request to the address that the tree returned.
     async fn retarget(&self, uri: String, head: &Parts, body: Option<&BufferedBody>, peer: &Peer) -> Answer {
         let next = async {
             let hop = if uri.starts_with('/') {
@@ -284,7 +287,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             } else {
                 (Hop { uri, host: None, channel: None }, Vec::new())
             };
-            // Determined again instead of kept, because hardly any request is passed on.
+            // Recomputed instead of stored, because very few requests are forwarded.
             let claims = Claims::from(&head.headers);
             let entity = self.requesting_entity(peer, &claims).await?;
             Ok::<_, Refusal>((hop, entity, via::without_loop(&self.config.scl, &claims)?))
@@ -347,9 +350,9 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         Ok(response_for_requester(channel_response(&answer)))
     }
 
-    /// Turns the HTTP request into a primitive, or into the refusal of a malformed one, in three steps. The body is
-    /// read only after the second, so that a request refused before takes no memory for it. The body's share of the
-    /// budget is held as long as the primitive may be in memory.
+    /// Converts the HTTP request to a primitive in three steps, or rejects it. The body is read only after the second
+    /// step, so a request that is rejected earlier uses no memory for it. The body's share of the budget is held as
+    /// long as the primitive may be in memory.
     async fn read(
         &self,
         head: &Parts,
@@ -364,7 +367,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         let body = if has_body { Some(self.read_body(head, body).await?) } else { None };
         let typed = body.as_ref().filter(|_| self.config.plain_forms);
         if let Some(typed) = typed.and_then(|body| intake::typed_format(&head.headers, &body.bytes)) {
-            // Like the answer to a document that came with its media type.
+            // Negotiate the format as if the document had been sent with its proper media type.
             context.format = context.accept.choose(typed).unwrap_or(context.format);
         }
         self.with_body(head, claims, request, body, context.format)
@@ -374,10 +377,10 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         intake::Rules { limits: &self.config.limits, plain_forms: self.config.plain_forms }
     }
 
-    /// Reads the body of a request within the limits, also for another protocol at the same port.
+    /// Reads a request body within the limits. Other protocols on the same port also use this method.
     ///
     /// # Errors
-    /// It is too large or too slow, or there is no room for it now.
+    /// The body is too large or too slow, or the memory budget for bodies is exhausted.
     pub async fn read_body(
         &self,
         head: &Parts,
@@ -407,7 +410,7 @@ impl<H: Handler, I: Identity> Service for Binding<H, I> {
 }
 
 impl<H: Handler, I: Identity> Binding<H, I> {
-    /// Answers a request, also one that was translated from another protocol.
+    /// Handles a request, which may have been translated from another protocol.
     pub async fn respond(&self, request: Request<RequestBody>, peer: &Peer) -> Response {
         let (head, body) = request.into_parts();
         let mut context = ResponseContext {
@@ -422,8 +425,8 @@ impl<H: Handler, I: Identity> Binding<H, I> {
                 Answer::Whole(response) => return response,
             };
         if answer.next.is_some() && rest.is_none() {
-            // A list that ends early must not look complete.
-            answer = Refusal::new(StatusCode::InternalServerError, "a listing has no end").into();
+            // A truncated list must not look complete.
+            answer = Refusal::new(StatusCode::InternalServerError, "the remaining pages of the listing are missing").into();
         }
         let mut response = response::write(answer, rest, &context);
         match on_sent {

@@ -1,4 +1,4 @@
-//! Body of a response; reports when the connection has taken all of it.
+//! Response body, with a callback for when the connection has consumed all of it.
 
 use crate::{
     activity::OpenRequest,
@@ -16,16 +16,16 @@ use std::{
 };
 use tokio::time::{Sleep, sleep};
 
-/// Time in which the operating system of a client that is gone refuses what was sent to it.
+/// Time within which the host of a disconnected client resets the connection after receiving data.
 const REFUSED_WITHIN: Duration = Duration::from_secs(1);
 
-/// A complete body, or one that is written page by page: then this holds one page, and the next is fetched when the
-/// connection has taken it.
+/// A complete body, or a body that is streamed page by page. A streamed body holds one page and fetches the next when
+/// the connection has consumed it.
 ///
-/// If a confirmation is wanted, the body is sent in two parts. The last octets follow after the connection had a chance
-/// to write the others, so a connection that is known to be broken never takes the complete body. If the client has
-/// ended its sending side, it may be gone without a sign. Then the last octets follow after a pause and one by one: by
-/// then its operating system has refused the first part, and writing the last octet but one fails.
+/// If a confirmation is requested, the body is sent in two parts. The last bytes follow after the connection has had a
+/// chance to write the others, so a connection that is known to be broken never consumes the complete body. A client
+/// that has half-closed may be gone without any indication. In that case the last bytes are sent one by one after a
+/// delay: by then the client's host has reset the connection, and writing the second-to-last byte fails.
 #[derive(Debug, Default)]
 pub struct ResponseBody {
     first: Bytes,
@@ -33,16 +33,16 @@ pub struct ResponseBody {
     /// True once the connection had a chance to write the first part.
     turn: bool,
     on_sent: Option<SentCallback>,
-    /// Pause before the last octets for a client that may be gone.
+    /// Delay before the last bytes for a client that may be gone.
     pause: Option<Pin<Box<Sleep>>>,
     rest: Option<Rest>,
     /// If set, the parts above are compressed.
     compressor: Option<Box<Compressor>>,
-    /// The request that is answered.
+    /// The request to which this body responds.
     request: Option<OpenRequest>,
 }
 
-/// Parts that follow the first one. An empty part only shows that there is progress.
+/// Parts that follow the first one. An empty part only signals progress.
 struct Rest(Pin<Box<dyn Stream<Item = Result<Bytes, ListingError>> + Send>>);
 
 impl std::fmt::Debug for Rest {
@@ -65,7 +65,7 @@ impl ListingRest {
             Some(Ok(page)) => {
                 // Empty if none of the entries belongs to this document.
                 let entries = document.entries(&page.list, &page.entries);
-                entries.ok_or_else(|| ListingError(format!("{} came again", page.list)))
+                entries.ok_or_else(|| ListingError(format!("list {} appeared again after its end", page.list)))
             }
             Some(Err(broken)) => Err(broken),
             None => Ok(self.document.take().map(OpenDocument::end).unwrap_or_default()),
@@ -75,13 +75,13 @@ impl ListingRest {
 }
 
 impl ResponseBody {
-    /// Creates a listing that begins with `first`.
+    /// Creates a listing that starts with `first`.
     pub(super) fn listing(first: Bytes, document: OpenDocument, pages: Pages) -> ResponseBody {
         let mut rest = ListingRest { document: Some(document), pages };
         ResponseBody::stream(first, stream::poll_fn(move |cx| rest.poll(cx)))
     }
 
-    /// Creates a body that begins with `first`. The further parts are fetched as fast as the connection takes them.
+    /// Creates a body that starts with `first`. Further parts are fetched as the connection consumes them.
     pub(super) fn stream(
         first: Bytes,
         rest: impl Stream<Item = Result<Bytes, ListingError>> + Send + 'static,
@@ -89,13 +89,13 @@ impl ResponseBody {
         ResponseBody { first, rest: Some(Rest(Box::pin(rest))), ..ResponseBody::default() }
     }
 
-    /// Calls `on_sent` when the connection has taken the complete body; never if it does not.
+    /// Calls `on_sent` if and when the connection has consumed the complete body.
     pub fn confirm(&mut self, on_sent: SentCallback) {
         self.last = self.first.split_off(self.first.len().saturating_sub(2));
         self.on_sent = Some(on_sent);
     }
 
-    /// Returns the confirmation, for a protocol that knows better when the body has arrived.
+    /// Takes the confirmation callback, for a protocol that detects delivery by itself.
     pub fn take_confirmation(&mut self) -> Option<SentCallback> {
         self.on_sent.take()
     }
@@ -115,7 +115,7 @@ impl ResponseBody {
         self.compressor = Some(Box::new(Compressor::new()));
     }
 
-    /// Keeps the request open until the connection has taken the body.
+    /// Keeps the request open until the connection has consumed the body.
     pub(super) fn belongs_to(&mut self, request: OpenRequest) {
         self.request = Some(request);
     }
@@ -128,7 +128,7 @@ impl From<Bytes> for ResponseBody {
 }
 
 impl ResponseBody {
-    /// Returns the next part, not compressed.
+    /// Returns the next part, uncompressed.
     fn poll_part(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, ListingError>>> {
         if !self.first.is_empty() {
             return Poll::Ready(Some(Ok(std::mem::take(&mut self.first))));
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_wants_word_gets_it_with_the_last_octets_and_not_before() {
+    async fn the_callback_runs_with_the_last_bytes_and_not_before() {
         let (mut answer, told) = body("notify");
         assert_eq!(answer.size_hint().exact(), Some(6));
         let first = answer.frame().await.expect("a frame").expect("no error");
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_body_that_was_not_taken_tells_nobody() {
+    async fn a_dropped_body_does_not_run_the_callback() {
         let (mut answer, told) = body("notify");
         let _ = answer.frame().await;
         drop(answer);
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_body_that_nobody_wants_word_of_is_one_frame() {
+    async fn a_body_without_a_callback_is_one_frame() {
         let mut answer = ResponseBody::from(Bytes::from_static(b"x"));
         assert_eq!(answer.frame().await.expect("a frame").expect("ok").into_data().expect("data"), "x");
         assert!(answer.frame().await.is_none());

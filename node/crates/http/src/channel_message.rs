@@ -1,8 +1,8 @@
-//! Requests that travel through a communicationChannel (docs/standard/bindings.md 7.4): a request becomes a
-//! requestNotify, and the responseNotify that answers it becomes an HTTP response.
+//! Requests that are sent through a communicationChannel (docs/standard/bindings.md 7.4): a request becomes a
+//! requestNotify, and the matching responseNotify becomes an HTTP response.
 //!
-//! The schema of filterCriteria in a requestNotify lacks the criteria for contentInstances; these stay in the query of
-//! targetID. The answer comes from a peer: parts that are not valid in an HTTP message are left out.
+//! The schema of filterCriteria in a requestNotify lacks the criteria for contentInstances, so they stay in the query
+//! of targetID. The response comes from a peer, so parts that are invalid in an HTTP message are omitted.
 
 use crate::{
     names::{GROUP_REQUEST, RCAT, TRPDT},
@@ -17,9 +17,9 @@ use http::{HeaderMap, HeaderName, HeaderValue, Response, header};
 
 /// A request to send through a channel.
 pub struct OutgoingChannelRequest<'a> {
-    /// Its method.
+    /// Request method.
     pub method: Method,
-    /// Absolute URI of its target, without a query.
+    /// Absolute target URI, without a query.
     pub target: &'a str,
     /// Query of the URI.
     pub query: &'a str,
@@ -29,9 +29,9 @@ pub struct OutgoingChannelRequest<'a> {
     pub headers: &'a HeaderMap,
     /// Body of the HTTP request.
     pub bytes: Bytes,
-    /// URI to which the answer is posted.
+    /// URI to which the response is posted.
     pub contact: &'a str,
-    /// correlationID of the answer.
+    /// correlationID of the response.
     pub correlation_id: &'a str,
 }
 
@@ -40,7 +40,7 @@ pub struct OutgoingChannelRequest<'a> {
 /// # Errors
 /// The query is malformed.
 pub fn request_notify(request: OutgoingChannelRequest<'_>) -> Result<Struct, Refusal> {
-    // The ifMatch criterion of V1.1.1 has no place in the query; it travels as a header.
+    // The ifMatch criterion of V1.1.1 is not written to the query; it is sent as a header.
     let (mut criteria, _) = criteria::read(request.query)?;
     let rest = criteria::write(&of_instances(&mut criteria));
     let target =
@@ -86,7 +86,7 @@ pub fn request_notify(request: OutgoingChannelRequest<'_>) -> Result<Struct, Ref
     Ok(Struct { name: "RequestNotify", fields })
 }
 
-/// Returns a `TrpdtType`; it cannot express a point in time.
+/// Returns a `TrpdtType`, or `None` for an absolute time, which that type cannot express.
 fn trpdt(trpdt: Trpdt) -> Option<Value> {
     let field = match trpdt {
         Trpdt::After(delay) => ("tolerableDelay", Value::Duration(delay)),
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_becomes_the_answer_to_who_asked() {
+    fn a_response_notify_becomes_an_http_response() {
         let text = |name, text: &str| (name, Value::Text(text.to_owned()));
         let answer = |fields| channel_response(&Struct { name: "ResponseNotify", fields });
         let created = answer(vec![

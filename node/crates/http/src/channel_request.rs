@@ -1,8 +1,8 @@
-//! Requests that arrive through a communicationChannel: the polling SCL turns a requestNotify into a request and
-//! answers with a responseNotify (docs/standard/bindings.md 7.4). The reverse of `carried`.
+//! Requests that arrive through a communicationChannel: the polling SCL converts a requestNotify to a request and
+//! responds with a responseNotify (docs/standard/bindings.md 7.4). The reverse of `channel_message`.
 //!
 //! The message comes from the polled SCL, which vouches for its requestingEntity. The target must be on this SCL, since
-//! a polling SCL does not pass requests on.
+//! a polling SCL does not forward requests.
 
 use crate::{
     intake::{self, Rules},
@@ -20,20 +20,20 @@ use bytes::Bytes;
 use data_encoding::HEXLOWER;
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 
-/// A request, and the destination of its answer.
+/// A request, and the destination of its response.
 #[derive(Clone, PartialEq, Debug)]
 pub struct ReceivedChannelRequest {
-    /// The request, or its refusal.
+    /// The request, or the reason for rejecting it.
     pub request: Result<RequestPrimitive, Refusal>,
-    /// Format that the answer should have.
+    /// Requested response format.
     pub format: Format,
-    /// URI to which the answer is posted.
+    /// URI to which the response is posted.
     pub contact: String,
-    /// correlationID of the answer.
+    /// correlationID of the response.
     pub correlation_id: String,
 }
 
-/// Reads a requestNotify. `None` if it lacks the contact or the correlationID for its answer.
+/// Parses a requestNotify. Returns `None` if it lacks the contact or the correlationID for the response.
 pub fn asked(scl: &Scl, message: &Struct, limits: &Limits) -> Option<ReceivedChannelRequest> {
     let contact = message.text("xEtsiContactUriHeader")?.to_owned();
     let correlation_id = message.text("xEtsiCorrelationIDHeader")?.to_owned();
@@ -54,13 +54,13 @@ fn request(scl: &Scl, message: &Struct, limits: &Limits) -> Result<RequestPrimit
     let entity = scl.normalise(entity);
     if entity.0 == scl.base {
         // Only this SCL itself may use its identity.
-        let why = "requestingEntity: is this SCL, which does not ask itself over mId";
+        let why = "requestingEntity: a request over mId cannot use the identity of this SCL";
         return Err(Refusal::new(StatusCode::PermissionDenied, why));
     }
     let method = message.text("method").ok_or_else(|| missing("method"))?;
     let method = METHODS.into_iter().find(|(name, _)| *name == method).map(|(_, method)| method);
     let method =
-        method.ok_or_else(|| Refusal::new(StatusCode::BadRequest, "method: none of the standard's"))?;
+        method.ok_or_else(|| Refusal::new(StatusCode::BadRequest, "method: expected CREATE, RETRIEVE, UPDATE, DELETE, EXECUTE or NOTIFY"))?;
     let headers = headers(message);
     let bytes = match message.get("representation") {
         Some(Value::Binary { bytes, .. }) => bytes.clone(),
@@ -79,7 +79,7 @@ fn request(scl: &Scl, message: &Struct, limits: &Limits) -> Result<RequestPrimit
         return Ok(request);
     }
     let verb = if method == Method::Update { http::Method::PUT } else { http::Method::POST };
-    // The sending SCL may repeat a stored request, which is then recognised by its correlationID.
+    // The sending SCL may retry a stored request, which is then deduplicated by its correlationID.
     request.trpdt = trpdt(message);
     request.rcat = message.text("RCAT").and_then(Rcat::named);
     if request.trpdt.is_some() {
@@ -222,7 +222,7 @@ mod tests {
     const ENTITY: &str = "http://nscl.example.org/m2m/applications/a";
 
     #[test]
-    fn a_request_arrives_as_it_was_carried() {
+    fn a_request_arrives_unchanged() {
         let query = "createdAfter=2013-05-31T12:00:00Z&sizeFrom=7&maxSize=3&searchString=x";
         let asked = sent(Method::Retrieve, "http://gw.example.org/m2m/containers/c", query, ENTITY, "");
         assert_eq!((asked.format, asked.correlation_id.as_str()), (Format::Json, "9001"));
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn what_its_scl_has_stored_is_known_when_it_comes_again() {
+    fn a_stored_request_gets_a_correlation_id_for_deduplication() {
         let instances = "http://gw.example.org/m2m/containers/c/contentInstances";
         let asked = |trpdt: Option<&'static str>| {
             let mut headers = HeaderMap::new();
@@ -263,11 +263,11 @@ mod tests {
         assert_eq!(stored.correlation, Some(Correlation { id: "9001".to_owned(), contact: None }));
         assert_eq!((stored.trpdt, stored.rcat), (tolerated_delay("PT5M"), Rcat::new(3)));
         assert_eq!(asked(Some("13:00:00")).trpdt, tolerated_delay("13:00:00"));
-        assert_eq!(asked(None).correlation, None, "it waits for its answer and comes once");
+        assert_eq!(asked(None).correlation, None, "a synchronous request is sent only once");
     }
 
     #[test]
-    fn only_what_is_here_is_asked_and_nobody_asks_in_our_name() {
+    fn a_remote_target_or_the_identity_of_this_scl_is_rejected() {
         let status = |target, entity| {
             sent(Method::Retrieve, target, "", entity, "").request.map_err(|refusal| refusal.status)
         };

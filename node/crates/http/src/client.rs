@@ -1,10 +1,10 @@
 //! HTTP client for notifications to contacts and all other outgoing requests.
 //!
-//! Subscribers choose the contacts, so the reachable addresses can be restricted. The resolved address is checked,
-//! which a host name cannot forge. For the same reason redirects are not followed.
+//! Subscribers choose the contacts, so the reachable addresses can be restricted. The check applies to the resolved
+//! address, so a host name cannot bypass it. For the same reason, redirects are not followed.
 //!
-//! Many partners are small devices that know HTTP only in part, so the client writes what they look for and reads what they
-//! write.
+//! Many peers are small devices that implement only part of HTTP, so the client writes headers in the form that they
+//! expect and parses their responses leniently.
 
 mod answer_stream;
 mod connector;
@@ -31,13 +31,13 @@ use rustls::ClientConfig as TlsConfig;
 use std::{error::Error, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::time::timeout;
 
-/// Range of addresses that may be called.
+/// Range of addresses to which the client may connect.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Reach {
     /// All addresses.
     #[default]
     Any,
-    /// All but those at which machines in a cloud find their credentials: link-local addresses and a few others.
+    /// All addresses except cloud metadata services, which serve credentials: link-local addresses and a few others.
     Private,
     /// `Private` without loopback, unspecified, multicast and broadcast addresses.
     Routable,
@@ -48,22 +48,22 @@ pub enum Reach {
 /// Configuration of the client.
 #[derive(Clone, Debug)]
 pub struct ClientConfig {
-    /// Trusted roots for `https` contacts; without it `https` is refused.
+    /// Trusted roots for `https` contacts. If `None`, `https` requests fail.
     pub tls: Option<Arc<TlsConfig>>,
-    /// Addresses that may be called.
+    /// Addresses to which the client may connect.
     pub reach: Reach,
-    /// Listeners of this process that must not be called. An unspecified address stands for the port at every address
-    /// of this machine.
+    /// Listeners of this process to which the client must not connect. An unspecified address covers that port on every
+    /// address of this machine.
     pub never: Vec<SocketAddr>,
-    /// Connects to the authorities that it covers; the settings above do not apply to them.
+    /// Uplink for the authorities that it covers. The settings above do not apply to those authorities.
     pub uplink: Option<Arc<dyn Uplink>>,
-    /// Time limit for TCP connect and TLS handshake. Default 5 s.
+    /// Timeout for the TCP connect and TLS handshake. Default 5 s.
     pub connect_timeout: Duration,
     /// Time after which an idle connection is closed. Default 30 s.
     pub idle_timeout: Duration,
-    /// Limit of idle connections for one host. Default 16.
+    /// Maximum number of idle connections per host. Default 16.
     pub idle_per_host_max: usize,
-    /// Limit for an answer's body, in octets. Default 4 MiB.
+    /// Maximum size of a response body, in bytes. Default 4 MiB.
     pub answer_bytes_max: usize,
 }
 
@@ -86,47 +86,48 @@ impl Default for ClientConfig {
 #[derive(Debug, thiserror::Error)]
 pub enum SendError {
     /// The address is not `http(s)://host...`: a retry cannot help.
-    #[error("not an http or https address with a host: {uri}")]
+    #[error("not a valid http or https URL with a host: {uri}")]
     Address {
         /// The address as given.
         uri: String,
     },
     /// The connection failed or broke. The request may have arrived.
-    // Since the causes stand in the text, they are no source, or each would be written twice.
+    // The message includes the causes, so they are not also a source; they would be printed twice.
     #[error("{}", reason(.0))]
     Transport(legacy::Error),
-    /// The connection broke during the answer. The request did arrive.
-    #[error("the answer broke off")]
+    /// The connection broke while the response body was being read. The request did arrive.
+    #[error("connection closed before the response was complete")]
     Answer(#[source] hyper::Error),
-    /// The connection broke in the header of the answer, below its status. The request did arrive.
-    #[error("the answer broke off in its header")]
+    /// The connection broke in the response header, after the status line. The request did arrive.
+    #[error("connection closed before the response header was complete")]
     Header,
-    /// The answer is larger than [`ClientConfig::answer_bytes_max`].
-    #[error("the answer has more than {bytes_max} octets")]
+    /// The response body is larger than [`ClientConfig::answer_bytes_max`].
+    #[error("response is larger than {bytes_max} bytes")]
     TooLarge {
         /// The limit.
         bytes_max: usize,
     },
-    /// A request through a [`Transport`], which is CoAP, got no response. It may have arrived.
+    /// A request through a [`Transport`] (CoAP) got no response. The request may have arrived.
     #[error("{0}")]
     Coap(String),
-    /// The answer was not complete in time. The request may have arrived.
-    #[error("no answer within {waited:?}")]
+    /// The response was not complete before the timeout. The request may have arrived.
+    #[error("no response within {waited:?}")]
     Timeout {
-        /// The time limit.
+        /// The timeout.
         waited: Duration,
     },
 }
 
-/// Returns the causes of a failure without hyper's own text, such as "client error (Connect)", which says nothing to an operator.
+/// Returns the causes of a failure without hyper's own text, such as "client error (Connect)", which does not help an
+/// operator.
 fn reason(failure: &legacy::Error) -> String {
     failure.source().map_or_else(|| failure.to_string(), with_causes)
 }
 
-/// Time limit for reading a body that is not used.
+/// Timeout for draining an unused response body.
 const BODY_AFTER_HEAD: Duration = Duration::from_millis(200);
 
-/// Returns the request if its address can be called.
+/// Returns the request if its URI is http or https and has a host.
 fn checked(request: Request<Bytes>) -> Result<Request<Bytes>, SendError> {
     let uri = request.uri();
     match uri.scheme_str() {
@@ -154,9 +155,9 @@ impl Client {
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(config.idle_timeout)
             .pool_max_idle_per_host(config.idle_per_host_max)
-            // Some look for `Authorization:` letter by letter.
+            // Some devices match `Authorization:` case-sensitively.
             .http1_title_case_headers(true)
-            // Some continue a header in a second line, or write a line that is no header at all.
+            // Some devices fold a header over several lines, or send lines that are not headers.
             .http1_allow_obsolete_multiline_headers_in_responses(true)
             .http1_allow_spaces_after_header_name_in_responses(true)
             .http1_ignore_invalid_headers_in_responses(true)
@@ -176,13 +177,13 @@ impl Client {
         Client { transport: Some(transport), ..self }
     }
 
-    /// Returns the reason why an absolute http or https URI can never be called, as far as that is known without
-    /// resolving names. `None` if it may be called.
+    /// Returns the reason why requests to an absolute http or https URI can never be sent, as far as that is known
+    /// without resolving names. `None` if the URI may be allowed.
     pub fn never_calls(&self, uri: &str) -> Option<&'static str> {
         self.connector.never_calls(&uri.parse().ok()?)
     }
 
-    /// Sends a request to an absolute URI and reads the whole answer, both within `limit`.
+    /// Sends a request to an absolute URI and reads the whole response, both within `limit`.
     pub async fn send(&self, request: Request<Bytes>, limit: Duration) -> Result<Response<Bytes>, SendError> {
         if let Some(transport) = self.transport_for(&request) {
             return Box::pin(self.send_by(transport, request, limit)).await;
@@ -191,7 +192,7 @@ impl Client {
         timeout(limit, exchange).await.unwrap_or(Err(SendError::Timeout { waited: limit }))
     }
 
-    /// Sends a request and returns its answer as soon as its head has arrived. The body may be long, or endless.
+    /// Sends a request and returns the response as soon as its head has arrived. The body may be long or endless.
     ///
     /// # Errors
     /// No head arrived within `limit`.
@@ -206,7 +207,7 @@ impl Client {
         Ok(answer.map_err(SendError::Transport)?.map(|incoming| AnswerBody { incoming, bytes_max }))
     }
 
-    /// Sends a request and returns only the head of its answer; the body may be anything and may break off.
+    /// Sends a request and returns only the response head. An invalid or truncated body is ignored.
     ///
     /// # Errors
     /// No head arrived within `limit`.
@@ -225,12 +226,12 @@ impl Client {
         // The connection can be reused only if the body was read to its end.
         let rest = Limited::new(body, self.answer_bytes_max).collect();
         if !matches!(timeout(BODY_AFTER_HEAD, rest).await, Ok(Ok(_))) {
-            tracing::debug!("the body of an answer was not read to its end");
+            tracing::debug!("failed to drain the response body");
         }
         Ok(Response::from_parts(head, ()))
     }
 
-    /// Returns true if an address may be called.
+    /// Returns true if the client may connect to an address.
     pub fn may_call(&self, address: SocketAddr) -> bool {
         self.connector.may_call(address)
     }
@@ -263,7 +264,7 @@ impl Client {
     }
 }
 
-/// Body of an answer that is still arriving.
+/// A streaming response body.
 #[derive(Debug)]
 pub struct AnswerBody {
     incoming: Incoming,
@@ -271,7 +272,7 @@ pub struct AnswerBody {
 }
 
 impl AnswerBody {
-    /// Returns the next octets; `None` at the end.
+    /// Returns the next chunk; `None` at the end.
     ///
     /// # Errors
     /// [`SendError::Answer`].

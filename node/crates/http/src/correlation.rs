@@ -1,7 +1,7 @@
-//! Headers for answers that may come later: X-etsi-correlationID and X-etsi-contactURI, and the category and delay of
-//! store and forward.
+//! Headers of asynchronous requests: X-etsi-correlationID and X-etsi-contactURI, and the store-and-forward category and
+//! delay.
 //!
-//! A request for another SCL that may be answered later is stored as a primitive, with its original body.
+//! An asynchronous request for another SCL is stored as a primitive, with its original body.
 
 use crate::names::{CONTACT_URI, CORRELATION_ID, RCAT, TRPDT, spelled};
 use banyan_codec::tolerated_delay;
@@ -12,13 +12,13 @@ use banyan_model::{
 };
 use http::{HeaderMap, HeaderName, Uri};
 
-/// Limit of a correlationID's length in octets: it is kept as long as its answer.
+/// Maximum length of a correlationID in bytes. The id is stored as long as its response.
 const CORRELATION_ID_OCTETS_MAX: usize = 128;
 
 /// Values of the headers.
 #[derive(Default)]
 pub(super) struct DeferralHeaders {
-    /// `None` if the client waits for the answer.
+    /// `None` if the client waits for the response.
     pub(super) correlation: Option<Correlation>,
     pub(super) rcat: Option<Rcat>,
     pub(super) trpdt: Option<Trpdt>,
@@ -50,12 +50,12 @@ fn correlation(scl: &Scl, headers: &HeaderMap) -> Result<Option<Correlation>, Re
     }
     match (one(headers, &CORRELATION_ID)?, contact) {
         (Some(id), _) if id.len() > CORRELATION_ID_OCTETS_MAX => {
-            Err(bad(&CORRELATION_ID, "longer than 128 octets"))
+            Err(bad(&CORRELATION_ID, "longer than 128 bytes"))
         }
         (Some(id), contact) => {
             Ok(Some(Correlation { id: id.to_owned(), contact: contact.map(str::to_owned) }))
         }
-        (None, Some(_)) => Err(bad(&CORRELATION_ID, "missing beside X-etsi-contactURI")),
+        (None, Some(_)) => Err(bad(&CORRELATION_ID, "missing, but required with X-etsi-contactURI")),
         (None, None) => Ok(None),
     }
 }

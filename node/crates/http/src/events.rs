@@ -1,7 +1,8 @@
 //! Live streams as server-sent events (HTML standard, 9.2), which browsers and `curl -N` read.
 //!
-//! Each event is a new instance. Its id tells every edge where to go on. A stream ends as soon as the client's credential
-//! does. Streams are not compressed: the compressors of thousands would need more memory than everything else here.
+//! Each event is a new instance. Its id lets any edge resume the stream. A stream closes as soon as the client's
+//! credential becomes invalid. Streams are not compressed, because thousands of compressors would need more memory than
+//! everything else here.
 
 use crate::{
     Response, ResponseBody,
@@ -27,7 +28,7 @@ use tokio::time::{Instant, sleep_until};
 
 const MEDIA_TYPE: &str = "text/event-stream";
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
-/// Media types of the other answers at the same addresses.
+/// Other media types that are available at the same addresses.
 const OTHER_TYPES: [&str; 6] = [
     "application/xml",
     "text/xml",
@@ -36,32 +37,32 @@ const OTHER_TYPES: [&str; 6] = [
     "application/x-ndjson",
     "application/senml+json",
 ];
-/// A browser whose stream has ended connects again after a second.
+/// Makes a browser reconnect one second after its stream has closed.
 const BEGINNING: Bytes = Bytes::from_static(b"retry: 1000\n\n");
 const COMMENT: Bytes = Bytes::from_static(b":\n\n");
-/// Interval of comments to a client that may be gone, which only shows when something is written.
+/// Comment interval for a client that may be gone, which only a write reveals.
 const GONE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// True if the client prefers events to all other forms of the answer.
+/// True if the client prefers an event stream to all other response formats.
 pub(super) fn are_wanted(head: &Parts, accept: &Accept) -> bool {
     let is_best = || {
         let mut media_types = OTHER_TYPES.to_vec();
         media_types.push(MEDIA_TYPE);
         accept.choose_type(&media_types) == Some(OTHER_TYPES.len())
     };
-    // The parameter `format` wins over Accept.
+    // The `format` parameter takes precedence over Accept.
     let names_format =
         || pairs(head.uri.query().unwrap_or_default()).flatten().any(|(name, _)| name == "format");
     is_best() && !names_format()
 }
 
-/// Returns the id of the last event that a client got before its connection broke.
+/// Returns the id of the last event that a client received before its connection broke.
 pub(super) fn last_id(headers: &HeaderMap) -> Option<&str> {
     headers.get(LAST_EVENT_ID).map(|value| value.to_str().unwrap_or("not visible ASCII"))
 }
 
-/// Changes the Accept header of a request that is passed on. Its answer is passed back once it is complete, and a stream never
-/// is.
+/// Excludes event streams from the Accept header of a forwarded request. A forwarded response is returned only when it
+/// is complete, and a stream never is.
 pub(super) fn refuse(headers: &mut HeaderMap) {
     let Some(accept) = headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok()) else { return };
     let is_stream =
@@ -76,7 +77,7 @@ pub(super) fn refuse(headers: &mut HeaderMap) {
     }
 }
 
-/// The client of a stream, with what it has said about itself.
+/// The client of a stream, with its claims.
 pub(super) struct Requester<I> {
     pub(super) watch: CredentialWatch,
     pub(super) identity: Arc<I>,
@@ -86,7 +87,8 @@ pub(super) struct Requester<I> {
 }
 
 impl<I: Identity> Requester<I> {
-    /// Checks that its credentials still prove who it is. An identity that offers no watch has to identify it again.
+    /// Checks that the client's credentials are still valid. If the identity offers no watch, the client is identified
+    /// again.
     async fn check(&self) -> Result<(), Refusal> {
         if self.watch.is_active() {
             return if self.watch.has_ended() { Err(no_longer_valid()) } else { Ok(()) };
@@ -95,7 +97,7 @@ impl<I: Identity> Requester<I> {
         if entity == self.entity {
             Ok(())
         } else {
-            Err(Refusal::new(StatusCode::PermissionDenied, "the credentials belong to somebody else now"))
+            Err(Refusal::new(StatusCode::PermissionDenied, "the credentials now belong to a different entity"))
         }
     }
 }
@@ -107,11 +109,11 @@ struct OpenStream<I> {
     edition: Edition,
     comment_interval: Duration,
     comment_due: Instant,
-    /// The connection, until its client has ended its sending side.
+    /// The connection, until the client half-closes it.
     connection: Option<Arc<Activity>>,
 }
 
-/// Answers with a stream. It has a comment after each `comment_interval` without an event.
+/// Returns a stream response, which sends a comment after each `comment_interval` without an event.
 pub(super) fn response<I: Identity>(
     events: LiveStream,
     requester: Requester<I>,
@@ -134,11 +136,11 @@ pub(super) fn response<I: Identity>(
     let mut response = Response::new(ResponseBody::stream(BEGINNING, parts));
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE));
-    // A proxy that compresses would hold events back.
+    // A compressing proxy would delay events.
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("private, no-cache, no-transform"));
     headers.insert(header::VARY, HeaderValue::from_static("accept"));
     headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
-    // Tells nginx to pass each event on at once.
+    // Makes nginx forward each event immediately.
     headers.insert(HeaderName::from_static("x-accel-buffering"), HeaderValue::from_static("no"));
     response
 }
@@ -175,7 +177,7 @@ async fn sending_ended(connection: Option<&Activity>) {
     }
 }
 
-/// Writes an event. One without data only changes the id after which a browser goes on.
+/// Encodes an event. An event without data only advances the id from which a browser resumes.
 fn written(event: LiveEvent, edition: Edition) -> Bytes {
     let LiveEvent { id, missed, content } = event;
     let mut out = Vec::new();
@@ -201,7 +203,7 @@ fn written(event: LiveEvent, edition: Edition) -> Bytes {
     out.into()
 }
 
-/// Writes the event that says why the stream has ended.
+/// Encodes the final event, which reports why the stream has closed.
 fn end(refusal: &Refusal) -> Bytes {
     let reason = json!({ "status": http_status(refusal.status).as_u16(), "reason": refusal.info });
     format!("event: end\ndata: {reason}\n\n").into()

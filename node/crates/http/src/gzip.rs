@@ -1,6 +1,6 @@
 //! gzip for long documents, for clients that accept it.
 //!
-//! Each part is compressed when the connection takes it, so that a large document keeps no thread busy for long.
+//! Each part is compressed when the connection consumes it, so that a large document does not block a thread for long.
 
 use crate::Response;
 use bytes::Bytes;
@@ -8,9 +8,9 @@ use flate2::{Compression, write::GzEncoder};
 use http::{HeaderMap, HeaderValue, header};
 use std::io::Write;
 
-/// Size from which a document is compressed, in octets.
+/// Minimum size of a document to compress, in bytes.
 const LONG: usize = 16 << 10;
-/// Octets that are compressed at once.
+/// Number of bytes that are compressed in one step.
 const PART: usize = 64 << 10;
 
 /// Compresses a document if it is long and the client accepts gzip.
@@ -45,11 +45,11 @@ fn accepts(request: &HeaderMap) -> bool {
     })
 }
 
-/// The compressed form of a body that comes in parts.
+/// Streaming compressor for a body that arrives in parts.
 #[derive(Debug)]
 pub(super) struct Compressor {
     encoder: GzEncoder<Vec<u8>>,
-    /// Octets that are not compressed yet.
+    /// Input that is not compressed yet.
     source: Bytes,
 }
 
@@ -58,12 +58,12 @@ impl Compressor {
         Compressor { encoder: GzEncoder::new(Vec::new(), Compression::fast()), source: Bytes::new() }
     }
 
-    /// Takes the next octets. The ones before them must have been compressed.
+    /// Sets the next input. The previous input must have been compressed.
     pub(super) fn add(&mut self, source: Bytes) {
         self.source = source;
     }
 
-    /// Returns the next compressed octets; `None` if more have to be added first.
+    /// Returns the next compressed bytes; `None` if more input is needed.
     pub(super) fn part(&mut self) -> Option<Bytes> {
         if self.source.is_empty() {
             return None;
@@ -71,13 +71,13 @@ impl Compressor {
         let part = self.source.split_to(self.source.len().min(PART));
         // The flush makes everything so far readable for the client.
         let result = self.encoder.write_all(&part).and_then(|()| self.encoder.flush());
-        result.expect("a vector takes everything");
+        result.expect("writing to a Vec cannot fail");
         Some(std::mem::take(self.encoder.get_mut()).into())
     }
 
-    /// Returns the end.
+    /// Finishes the stream and returns its last bytes.
     pub(super) fn end(self) -> Bytes {
-        self.encoder.finish().expect("a vector takes everything").into()
+        self.encoder.finish().expect("writing to a Vec cannot fail").into()
     }
 }
 
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn a_short_document_stays_as_it_is() {
+    fn a_short_document_is_not_compressed() {
         let mut response = Response::new(Bytes::from_static(b"<m2m:container/>").into());
         let accepted = HeaderMap::from_iter([(header::ACCEPT_ENCODING, HeaderValue::from_static("gzip"))]);
         apply(&accepted, &mut response);

@@ -1,4 +1,4 @@
-//! Interface to the component that answers primitives: the edge's forwarder, or a fake in a test.
+//! Interface to the component that handles primitives: the edge's forwarder, or a fake in a test.
 
 pub use crate::request::{
     live::{EventId, LiveSelection, NoEventId},
@@ -18,10 +18,10 @@ use std::{
     task::{Context, Poll},
 };
 
-/// Answers requests. Dropping the future (the peer disconnected) must be harmless; a write may or may not have
+/// Handles requests. Dropping the future (the peer disconnected) must be harmless; a write may or may not have
 /// happened.
 pub trait Handler: Send + Sync + 'static {
-    /// Answers one request. The implementation limits the time; a refusal or an overload is an answer, too.
+    /// Handles one request. The implementation enforces a timeout, and reports rejections and overload as responses.
     fn handle(&self, request: RequestPrimitive) -> impl Future<Output = ResponsePrimitive> + Send;
 
     /// Returns the next hop of a request for another SCL. `uri` is absolute, or a path whose first segment is the id of
@@ -31,7 +31,7 @@ pub trait Handler: Send + Sync + 'static {
         async { Err(Refusal::not_found()) }
     }
 
-    /// Like [`Handler::route`], with the URI of the hop at the other points of contact of its SCL.
+    /// Like [`Handler::route`], but also returns the hop's URI at each of its SCL's other points of contact.
     fn route_with_alternatives(
         &self,
         uri: String,
@@ -44,7 +44,7 @@ pub trait Handler: Send + Sync + 'static {
         async { !matches!(self.route(uri).await, Err(refusal) if refusal.status == StatusCode::NotFound) }
     }
 
-    /// Sends a requestNotify into a communicationChannel and returns the responseNotify that answers it.
+    /// Sends a requestNotify through a communicationChannel and returns the matching responseNotify.
     fn through(
         &self,
         channel: Path,
@@ -55,19 +55,18 @@ pub trait Handler: Send + Sync + 'static {
         async { Err(Refusal::not_found()) }
     }
 
-    /// Returns a correlationID that no other request in a channel has.
+    /// Returns a correlationID that is unique among the requests in channels.
     fn correlation_id(&self) -> String {
         String::new()
     }
 
-    /// Answers one request, like [`Handler::handle`], and also gets the peer and can ask for confirmation that the
-    /// answer was sent.
+    /// Like [`Handler::handle`], but also receives the peer and can request confirmation that the response was sent.
     fn exchange(&self, request: RequestPrimitive, peer: &Peer) -> impl Future<Output = Exchange> + Send {
         let _ = peer;
         async { self.handle(request).await.into() }
     }
 
-    /// Reads readings of a container. `request` is the RETRIEVE of them; this function adds the query for the nodes.
+    /// Queries the readings of a container. `request` is their RETRIEVE; this function adds the query for the nodes.
     fn readings(
         &self,
         request: RequestPrimitive,
@@ -77,8 +76,8 @@ pub trait Handler: Send + Sync + 'static {
         async { Err(Refusal::not_found().into()) }
     }
 
-    /// Opens a stream with the new instances of a container. `request` is the RETRIEVE of its readings or contentInstances,
-    /// which decides about the form of the stream and about the answer to those who get none.
+    /// Opens a live stream of a container's new instances. `request` is the RETRIEVE of its readings or
+    /// contentInstances; it determines the form of the stream, and the response if no stream is opened.
     fn watch(
         &self,
         request: RequestPrimitive,
@@ -89,7 +88,7 @@ pub trait Handler: Send + Sync + 'static {
     }
 }
 
-/// Readings, or summaries of them, in order of time.
+/// Readings, or summaries of readings, in time order.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[allow(missing_docs)]
 pub enum Lines {
@@ -100,15 +99,15 @@ pub enum Lines {
 /// The lines that a client has selected.
 #[derive(Debug)]
 pub struct SelectedLines {
-    /// The first of them, in parts.
+    /// The first lines, in parts.
     pub first: Vec<Lines>,
-    /// The others, unless these were all.
+    /// The remaining lines, if there are any.
     pub rest: Option<LineStream>,
-    /// Selects the lines after these, if the limit was reached and there are any.
+    /// Selects the next page, if the limit was reached and more lines exist.
     pub next: Option<NextLines>,
 }
 
-/// The part of a [`Selection`] in which the next answer differs.
+/// The fields of a [`Selection`] that change for the next page.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[allow(missing_docs)]
 pub struct NextLines {
@@ -118,7 +117,7 @@ pub struct NextLines {
     pub skip: u64,
 }
 
-/// Lines that are fetched as fast as the connection takes them.
+/// Lines that are fetched as the connection consumes them.
 pub struct LineStream(Pin<Box<dyn Stream<Item = Result<Lines, ListingError>> + Send>>);
 
 impl LineStream {
@@ -145,11 +144,11 @@ impl std::fmt::Debug for LineStream {
 /// A new instance in a live stream.
 #[derive(Clone, PartialEq, Debug)]
 pub struct LiveEvent {
-    /// The instance after which the stream goes on.
+    /// The instance after which the stream resumes.
     pub id: EventId,
-    /// Number of instances before it that were deleted before they could be read.
+    /// Number of preceding instances that were deleted before they could be read.
     pub missed: u64,
-    /// `None`: it has nothing that the client has selected.
+    /// `None` if the instance contains nothing that the client selected.
     pub content: Option<LiveContent>,
 }
 
@@ -161,16 +160,17 @@ pub enum LiveContent {
     Instance(Representation),
 }
 
-/// The end of a live stream that goes on after the last event if the client comes back.
+/// The reason why a live stream closed. A client that reconnects resumes after the last event.
 #[derive(Clone, PartialEq, Debug)]
 pub enum LiveEnd {
-    /// The client may not read the container any more, or it was deleted.
+    /// The client may no longer read the container, or the container was deleted.
     Refused(Refusal),
-    /// Something failed.
+    /// The stream failed with this error.
     Broken(String),
 }
 
-/// New instances that are fetched as fast as the connection takes them. Ends without a reason when the edge stops.
+/// New instances that are fetched as the connection consumes them. The stream ends without an error when the edge
+/// stops.
 pub struct LiveStream(Pin<Box<dyn Stream<Item = Result<LiveEvent, LiveEnd>> + Send>>);
 
 impl LiveStream {
@@ -194,34 +194,34 @@ impl std::fmt::Debug for LiveStream {
     }
 }
 
-/// An answer, and what happens after it.
+/// A response, with its callback and remaining pages.
 #[derive(Debug)]
 pub struct Exchange {
-    /// The answer.
+    /// The response.
     pub response: ResponsePrimitive,
-    /// Called when the whole answer was handed to the connection, if it is a success.
+    /// Called when the whole response has been handed to the connection, if it is a success.
     pub handed: Option<SentCallback>,
-    /// Remaining pages of an answer whose lists are incomplete (`ResponsePrimitive::next`). They are fetched as fast as
-    /// the connection takes them.
+    /// Remaining pages of a response whose lists are incomplete (`ResponsePrimitive::next`). They are fetched as the
+    /// connection consumes them.
     pub rest: Option<Pages>,
 }
 
 /// The remaining pages of a listing.
 pub struct Pages(Pin<Box<dyn Stream<Item = Result<Page, ListingError>> + Send>>);
 
-/// Further entries of one list in a collection; lists come in the order of their document.
+/// Further entries of one list in a collection. Lists arrive in document order.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Page {
-    /// The attribute.
+    /// Name of the list attribute.
     pub list: String,
-    /// Its next entries.
+    /// The list's next entries.
     pub entries: Vec<NamedReference>,
 }
 
-/// A listing that could not be completed. The document stays incomplete, and the connection ends so that the client
-/// notices.
+/// A listing that could not be completed. The document stays incomplete, and the connection is closed so that the
+/// client notices.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("the listing broke off: {0}")]
+#[error("listing aborted: {0}")]
 pub struct ListingError(pub String);
 
 impl Pages {
@@ -251,7 +251,7 @@ impl From<ResponsePrimitive> for Exchange {
     }
 }
 
-/// Callback for an answer that was handed to the connection. Must not block.
+/// Callback for a response that was handed to the connection. Must not block.
 pub struct SentCallback(Box<dyn FnOnce() + Send>);
 
 impl SentCallback {

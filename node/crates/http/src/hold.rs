@@ -1,12 +1,12 @@
 //! Holds the connection of a request for another SCL that tolerates a delay and has no correlationID, for up to that
 //! delay (docs/standard/procedures.md 16.4).
 //!
-//! The request is stored under a generated correlationID, like one whose answer comes later, and polled until the
-//! answer is there. If the client disconnects, the request stays stored and is still carried out. A client that has ended
-//! its sending side may be gone: its connection is held for [`PATIENCE`] only.
+//! The request is stored under a generated correlationID, like an asynchronous request, and polled until the response
+//! is available. If the client disconnects, the request stays stored and is still executed. A client that has
+//! half-closed may be gone, so its connection is held only for [`PATIENCE`].
 //!
-//! Limits: at most [`HOLD_MS_MAX`] of the delay count; at most [`HELD_MAX`] requests are held at once, of which one
-//! requestingEntity gets only a share. Further ones are rejected and not stored.
+//! Limits: the delay is capped at [`HOLD_MS_MAX`]; at most [`HELD_MAX`] requests are held concurrently, of which one
+//! requestingEntity gets only a share. Further requests are rejected and not stored.
 
 use crate::{Handler, handler::Exchange, sending_ended};
 use banyan_model::{
@@ -18,11 +18,11 @@ use std::{pin::pin, time::Duration};
 use tokio::time::{Instant, sleep};
 
 const HELD_MAX: usize = 1_024;
-/// Limit of the delay: ten minutes.
+/// Maximum delay: ten minutes.
 const HOLD_MS_MAX: i64 = 600_000;
-/// Time after the delay in which the SCL tries a last time and reports the result.
+/// Grace period after the delay, in which the SCL makes a last attempt and reports the result.
 const LAST_WORD: Duration = Duration::from_secs(15);
-/// Time for which a connection is held after its client has ended its sending side.
+/// Time for which a connection is held after the client has half-closed it.
 const PATIENCE: Duration = Duration::from_secs(30);
 const ASK_MIN: Duration = Duration::from_millis(5);
 const ASK_MAX: Duration = Duration::from_millis(500);
@@ -38,7 +38,7 @@ impl Default for HeldConnections {
 }
 
 impl HeldConnections {
-    /// Returns the answer to a request that tolerates this delay and has no correlationID.
+    /// Returns the response to a request that tolerates this delay and has no correlationID.
     pub(super) async fn answer<H: Handler>(
         &self,
         handler: &H,
@@ -47,7 +47,7 @@ impl HeldConnections {
         peer: &Peer,
     ) -> Exchange {
         let Some(_permit) = self.0.take(&request.requesting_entity.0, 1) else {
-            let why = "X-etsi-trpdt: too many connections are held; send it with a X-etsi-correlationID";
+            let why = "X-etsi-trpdt: too many requests are waiting; send the request with an X-etsi-correlationID";
             return ResponsePrimitive::from(Refusal::new(StatusCode::ServiceUnavailable, why)).into();
         };
         let now = now();
@@ -71,7 +71,7 @@ impl HeldConnections {
                     () = &mut may_be_gone => true,
                 };
             if is_over {
-                let why = "the time is over, and what came of the request is not known";
+                let why = "timed out waiting for the response; the outcome of the request is unknown";
                 return ResponsePrimitive::from(Refusal::new(StatusCode::GatewayTimeout, why)).into();
             }
             pause = (pause * 2).min(ASK_MAX);
@@ -79,8 +79,8 @@ impl HeldConnections {
     }
 }
 
-/// True if a later poll for a stored request may return something else: the answer is not there yet, or its shard is
-/// unavailable.
+/// True if a later poll for a stored request may return something else: the response is not available yet, or the shard
+/// is unavailable.
 fn may_change(answer: &ResponsePrimitive) -> bool {
     let is_unavailable = matches!(answer.status, StatusCode::ServiceUnavailable | StatusCode::RequestTimeout);
     answer.is_pending() || is_unavailable
@@ -105,7 +105,7 @@ mod tests {
             self.1.lock().push(request);
             let mut left = self.0.lock();
             let status = if left.len() > 1 { left.pop_front() } else { left.front().copied() };
-            ResponsePrimitive::status(status.expect("one at least"))
+            ResponsePrimitive::status(status.expect("at least one status"))
         }
 
         fn correlation_id(&self) -> String {
@@ -117,12 +117,12 @@ mod tests {
         Trpdt::After(XsdDuration { negative: false, months: 0, millis: ms })
     }
 
-    /// Returns the status, the requests and the time that it took.
     fn peer() -> Peer {
         let address = ([127, 0, 0, 1], 1).into();
         Peer { address, certificates: Vec::new(), secure: false, session: None }
     }
 
+    /// Returns the status, the requests and the elapsed time.
     async fn play(said: &[StatusCode], ms: u64) -> (StatusCode, Vec<RequestPrimitive>, Duration) {
         let answers = Answers(Mutex::new(said.iter().copied().collect()), Mutex::default());
         let target = Path::scl_base().child("applications");
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_stored_request_is_asked_for_under_one_id_until_it_has_its_answer() {
+    async fn a_stored_request_is_polled_with_one_id_until_it_has_a_response() {
         use StatusCode::{Accepted, Created, NotFound, ServiceUnavailable};
         let said = [Accepted, Accepted, ServiceUnavailable, Accepted, Created];
         let (status, asked, _) = play(&said, 60_000).await;
@@ -149,18 +149,18 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn it_is_held_as_long_as_its_delay_and_not_for_ever() {
+    async fn a_request_is_held_for_its_delay_up_to_a_limit() {
         for (ms, held) in [(30_000, Duration::from_secs(30)), (u64::MAX, Duration::from_secs(600))] {
             let (status, asked, took) = play(&[StatusCode::Accepted], ms).await;
             assert_eq!(status, StatusCode::GatewayTimeout);
             assert!(took >= held && took <= held + LAST_WORD, "{took:?}");
             let Some(Trpdt::At(until)) = asked[0].trpdt else { panic!("{:?}", asked[0].trpdt) };
-            let left = u128::try_from(until.0 - now().0).expect("it is to come");
+            let left = u128::try_from(until.0 - now().0).expect("the deadline is in the future");
             assert!(left <= held.as_millis(), "{left}");
         }
     }
 
-    /// Answers an EXECUTE: it has started a command.
+    /// Responds to an EXECUTE as if a command had started.
     struct Started;
 
     impl Handler for Started {
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_command_that_has_started_is_an_answer() {
+    async fn a_started_command_counts_as_a_final_response() {
         let request = RequestPrimitive::new(Method::Execute, Path::default(), Entity(String::new()));
         let began = Instant::now();
         let held = HeldConnections::default();

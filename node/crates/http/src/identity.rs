@@ -29,7 +29,7 @@ use std::{pin::Pin, sync::Arc};
 /// Identification of the requester in a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Identification {
-    /// The requestingEntity, normalised.
+    /// The normalized requestingEntity.
     Known(Entity),
     /// A token that only the cluster knows; [`Identity::resolve`] looks it up.
     Token(TokenClaim),
@@ -49,16 +49,16 @@ pub struct TokenClaim {
 /// Future that [`Identity::resolve`] returns.
 pub type ResolveFuture<'a> = Pin<Box<dyn Future<Output = Result<Entity, Refusal>> + Send + 'a>>;
 
-/// Determines the requestingEntity of a request. This is synchronous where possible, so that no future is allocated for
-/// an immediate result.
+/// Determines the requestingEntity of a request. The trait is synchronous where possible, so that no future is
+/// allocated for an immediate result.
 pub trait Identity: Send + Sync + 'static {
-    /// Returns the requestingEntity, or a claim that must be resolved. Refusals: `RequestingEntityMissing`
+    /// Returns the requestingEntity, or a claim that must be resolved. Errors: `RequestingEntityMissing`
     /// (docs/standard/sources.md D-5), `BadRequest` for a malformed header, `PermissionDenied` for an unknown
     /// credential, `Forbidden` for a `From` that the credential does not cover.
     ///
-    /// Every implementation has this method, or the one that takes the headers of HTTP.
+    /// Every implementation must define either this method or the deprecated `identify`.
     fn requester(&self, peer: &Peer, claims: &Claims<'_>) -> Result<Identification, Refusal> {
-        #[allow(deprecated, reason = "implementations for release 0.1.0 have this one")]
+        #[allow(deprecated, reason = "implementations for release 0.1.0 define only `identify`")]
         self.identify(peer, claims.headers.unwrap_or(&HeaderMap::new()))
     }
 
@@ -69,7 +69,7 @@ pub trait Identity: Send + Sync + 'static {
         self.requester(peer, &Claims::from(headers))
     }
 
-    /// Returns the entity of a token; `ServiceUnavailable` if the look-up is not possible at the moment.
+    /// Returns the entity of a token; `ServiceUnavailable` if the lookup is temporarily impossible.
     fn resolve(&self, claim: TokenClaim) -> ResolveFuture<'_> {
         let _ = claim;
         Box::pin(async { Err(not_accepted()) })
@@ -81,7 +81,7 @@ pub trait Identity: Send + Sync + 'static {
         CredentialRef::default()
     }
 
-    /// Returns a watch that ends when the credential stops being valid. An identity that wraps another one forwards this
+    /// Returns a watch that fires when the credential becomes invalid. An identity that wraps another one forwards this
     /// method and [`Identity::credential`].
     fn watch(&self, credential: &CredentialRef) -> CredentialWatch {
         let _ = credential;
@@ -93,7 +93,7 @@ pub trait Identity: Send + Sync + 'static {
         ReferencePoint::Mia
     }
 
-    /// True if requesters have proved their identity. Then they can register only themselves.
+    /// True if requesters are authenticated. They can then register only themselves.
     fn is_proved(&self) -> bool {
         false
     }
@@ -144,7 +144,7 @@ impl<T: Identity + ?Sized> Identity for Arc<T> {
     }
 }
 
-/// Returns the requestingEntity, if the client may claim to be it.
+/// Authenticates the client and returns its requestingEntity.
 pub(crate) async fn entity<I: Identity>(
     identity: &I,
     peer: &Peer,
@@ -156,13 +156,13 @@ pub(crate) async fn entity<I: Identity>(
     }
 }
 
-/// Returns the error for a connection, stream or poll whose credential has ended.
+/// Returns the error for a connection, stream or poll whose credential has become invalid.
 pub fn no_longer_valid() -> Refusal {
     let info = "Authorization: the credential has expired, or was revoked or changed (docs/access.md)";
     Refusal::new(StatusCode::PermissionDenied, info)
 }
 
-/// Refusal of an unknown credential.
+/// Returns the error for an unknown credential.
 fn not_accepted() -> Refusal {
     Refusal::new(
         StatusCode::PermissionDenied,
@@ -170,18 +170,18 @@ fn not_accepted() -> Refusal {
     )
 }
 
-/// Refusal of a request that names an entity and proves nothing.
+/// Returns the error for a request that names an entity but has no credential.
 fn no_proof() -> Refusal {
     let info = "Authorization: missing; send a token, a password or a client certificate (docs/access.md)";
     Refusal::new(StatusCode::PermissionDenied, info)
 }
 
-/// Refusal of a request without a requestingEntity.
+/// Returns the error for a request without a requestingEntity.
 fn missing(info: &str) -> Refusal {
     Refusal::new(StatusCode::RequestingEntityMissing, info)
 }
 
-/// Returns the entity that the client claims to be; `None` if it names none. A repeated claim is refused as ambiguous.
+/// Returns the entity that the client claims to be; `None` if it names none. A repeated claim is rejected as ambiguous.
 fn claimed_entity<'a>(claims: &Claims<'a>) -> Result<Option<&'a str>, Refusal> {
     Ok(claims.from.text("from")?.filter(|from| !from.is_empty()))
 }
@@ -206,7 +206,7 @@ fn authorization<'a>(claims: &Claims<'a>) -> Result<Option<Authorization<'a>>, R
         return Ok(Some(Authorization::Other));
     }
     let text = BASE64_STANDARD.decode(rest.trim()).ok().and_then(|octets| String::from_utf8(octets).ok());
-    let text = text.ok_or_else(|| bad("Authorization: not Base64 of UTF-8"))?;
+    let text = text.ok_or_else(|| bad("Authorization: the Basic credentials are not Base64-encoded UTF-8"))?;
     // OM2M sends `admin/admin` without a colon: then the whole text is the user.
     let (user, password) = text.split_once(':').unwrap_or((&text, ""));
     Ok(Some(Authorization::Basic { user: user.to_owned(), password: password.to_owned() }))

@@ -11,13 +11,13 @@ use hyper::body::{Body as _, Incoming};
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-/// The body of a request: one that is still arriving, or one that another protocol has brought.
+/// A request body: either still arriving, or supplied whole by another protocol.
 pub type RequestBody = http_body_util::Either<Incoming, http_body_util::Full<Bytes>>;
 
 /// A body with its share of the budget.
 #[derive(Debug)]
 pub struct BufferedBody {
-    /// Its octets.
+    /// The body's content.
     pub bytes: Bytes,
     pub(super) _share: Share,
 }
@@ -26,29 +26,30 @@ pub struct BufferedBody {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Bounds {
     pub(super) bytes_max: usize,
-    /// Time limit from the header to the end of the body.
+    /// Timeout from the end of the header to the end of the body.
     pub(super) timeout: Duration,
-    /// Minimum rate in octets per second; 0 disables it.
+    /// Minimum rate in bytes per second; 0 disables the check.
     pub(super) rate_min: u64,
 }
 
 impl Bounds {
-    /// Returns the minimum rate for a body of this announced length. A body that could end in time at that rate has the
-    /// whole `timeout`: a rate says nothing about the four octets of a measurement, whose radio may pause for seconds.
+    /// Returns the minimum rate for a body of this declared length. A body that is small enough to arrive in time at
+    /// that rate gets the full `timeout`: a rate is meaningless for a four-byte measurement from a radio that may stall
+    /// for seconds.
     fn rate_for(&self, announced: u64) -> u64 {
         let in_time = self.rate_min.saturating_mul(self.timeout.as_secs());
         if announced > in_time { self.rate_min } else { 0 }
     }
 }
 
-/// Time for which a body may be slow.
+/// Grace period before the minimum rate applies.
 const GRACE: Duration = Duration::from_secs(5);
 
-/// Refuses headers that leave the length or type of a body ambiguous: a proxy between the client and this server may
-/// have read a different request. [`crate::guard`] has refused ambiguities that hyper repairs before it calls this.
+/// Rejects headers that leave the length or type of a body ambiguous, because a proxy between the client and this
+/// server may have read a different request. [`crate::guard`] has already rejected the ambiguities that hyper repairs.
 pub(super) fn framing(headers: &HeaderMap) -> Result<(), Refusal> {
     let bad = |info: &str| Err(Refusal::new(StatusCode::BadRequest, info));
-    // A value that is not text is not understood.
+    // A value that is not text counts as unsupported.
     let all = |name: HeaderName| {
         headers.get_all(name).iter().map(|value: &HeaderValue| value.to_str().unwrap_or_default())
     };
@@ -59,25 +60,25 @@ pub(super) fn framing(headers: &HeaderMap) -> Result<(), Refusal> {
     let codings: Vec<&str> = all(header::TRANSFER_ENCODING).flat_map(|text| text.split(',')).collect();
     let is_framed = codings.is_empty() || matches!(codings.as_slice(), [only] if is(only, "chunked"));
     if !is_framed {
-        return bad("Transfer-Encoding: only chunked is understood");
+        return bad("Transfer-Encoding: only chunked is supported");
     }
     let mut encodings = all(header::CONTENT_ENCODING).flat_map(|text| text.split(','));
     if encodings.all(|encoding| is(encoding, "identity")) {
         return Ok(());
     }
-    let info = "Content-Encoding: only identity is understood";
+    let info = "Content-Encoding: only identity is supported";
     Err(Refusal::new(StatusCode::UnsupportedMediaType, info))
 }
 
-/// Reads a whole body. Its refusals are `PayloadTooLarge`, `RequestTimeout`, `ServiceUnavailable` (the shared memory is
-/// used up) and `BadRequest` if the body broke off (the client may be gone).
+/// Reads a whole body. Errors: `PayloadTooLarge`, `RequestTimeout`, `ServiceUnavailable` (the shared memory budget is
+/// exhausted) and `BadRequest` if the body is truncated (the client may be gone).
 pub(super) async fn read(
     mut body: RequestBody,
     bounds: Bounds,
     budget: &Budget,
 ) -> Result<BufferedBody, Box<ResponsePrimitive>> {
     let Bounds { bytes_max, timeout, .. } = bounds;
-    let too_large = || refuse(StatusCode::PayloadTooLarge, format!("body: more than {bytes_max} octets"));
+    let too_large = || refuse(StatusCode::PayloadTooLarge, format!("body: larger than {bytes_max} bytes"));
     let announced = body.size_hint().lower();
     let rate_min = bounds.rate_for(announced);
     if announced > u64::try_from(bytes_max).unwrap_or(u64::MAX) {
@@ -97,13 +98,13 @@ pub(super) async fn read(
         let frame = timeout_at(deadline.min(due), body.frame()).await;
         let frame = frame.map_err(|_| {
             if due < deadline {
-                refuse(StatusCode::RequestTimeout, format!("body: slower than {rate_min} octets a second"))
+                refuse(StatusCode::RequestTimeout, format!("body: slower than {rate_min} bytes per second"))
             } else {
                 refuse(StatusCode::RequestTimeout, format!("body: took longer than {timeout:?}"))
             }
         })?;
         let Some(frame) = frame else { break };
-        let frame = frame.map_err(|_| refuse(StatusCode::BadRequest, "body: broke off"))?;
+        let frame = frame.map_err(|_| refuse(StatusCode::BadRequest, "body: truncated or malformed"))?;
         // Trailers are ignored.
         let Ok(data) = frame.into_data() else { continue };
         let length = first.len() + rest.len() + data.len();
@@ -130,10 +131,10 @@ pub(super) fn format(headers: &HeaderMap) -> Option<Format> {
     Format::from_media_type(headers.get(header::CONTENT_TYPE)?.to_str().ok()?)
 }
 
-/// Media type that `curl -d` and similar clients send if they are not told another one.
+/// Default media type of `curl -d` and similar clients.
 const FORM: &str = "application/x-www-form-urlencoded";
 
-/// Said to whoever sends a document of another kind as a value.
+/// Hint for a client that sends a document other than a contentInstance as a value.
 const AS_VALUE: &str = "to store this document as it is, send it as contentInstance.content.textContent";
 
 /// Returns the format of a document that was sent as a form.
@@ -159,8 +160,8 @@ fn is_instance(bytes: &Bytes) -> bool {
     head.windows(NAME.len()).any(|seen| seen == NAME)
 }
 
-/// Returns the contentInstance for a value that was sent as a form: the text that the client typed. Octets that are no
-/// text keep their type.
+/// Returns the contentInstance for a value that was sent as a form, as plain text. A body that is not UTF-8 keeps its
+/// media type.
 fn typed_value(content_type: &str, bytes: &Bytes) -> Body {
     match std::str::from_utf8(bytes) {
         Ok(_) => Body::Representation(readings::instance("text/plain", bytes)),
@@ -168,7 +169,7 @@ fn typed_value(content_type: &str, bytes: &Bytes) -> Body {
     }
 }
 
-/// Returns true if a body at a container is a value, not a document or nothing.
+/// Returns true if a body sent to a container is a value, not a document or empty.
 pub(super) fn is_value(headers: &HeaderMap, bytes: &Bytes) -> bool {
     match format(headers).or_else(|| typed_format(headers, bytes)) {
         Some(Format::Xml) => false,
@@ -177,7 +178,7 @@ pub(super) fn is_value(headers: &HeaderMap, bytes: &Bytes) -> bool {
     }
 }
 
-/// Refuses a body at the readings of a container that was meant for another address, or is none.
+/// Rejects a body sent to a container's readings if it is empty or is a document meant for another address.
 pub(super) fn check_readings(headers: &HeaderMap, bytes: &Bytes) -> Result<(), Refusal> {
     let is_document = match format(headers).or_else(|| typed_format(headers, bytes)) {
         Some(Format::Xml) => is_instance(bytes),
@@ -187,7 +188,7 @@ pub(super) fn check_readings(headers: &HeaderMap, bytes: &Bytes) -> Result<(), R
     if is_document {
         return Err(Refusal::attribute(
             "readings",
-            "a document; it goes to contentInstances, and values come alone",
+            "a document is not accepted here; send it to contentInstances, or send only the values",
         ));
     }
     if bytes.is_empty() { Err(Refusal::attribute("readings", "missing")) } else { Ok(()) }
@@ -197,7 +198,7 @@ pub(super) fn check_readings(headers: &HeaderMap, bytes: &Bytes) -> Result<(), R
 #[derive(Clone, Copy)]
 pub(super) struct Rules<'a> {
     pub(super) limits: &'a Limits,
-    /// True if a form is what its client typed: a document, or a text.
+    /// True if a form body is treated as a document or plain text.
     pub(super) plain_forms: bool,
 }
 
@@ -225,7 +226,7 @@ pub(super) fn decode(
     } else {
         content_type
     };
-    // Node-RED and axios send an empty object for nothing.
+    // Node-RED and axios send an empty object when there is no body.
     if is_post && !takes_content && bytes.trim_ascii() == b"{}" {
         return Body::None;
     }
@@ -233,7 +234,7 @@ pub(super) fn decode(
         return match decode_content(content_type, bytes, limits, Expect::Any) {
             Body::Malformed(refusal) if is_secured(bytes) => Body::Malformed(Refusal {
                 status: StatusCode::NotImplemented,
-                info: "the body is signed or encrypted (XML security); protect the channel instead"
+                info: "the body is signed or encrypted (XML security); this is not supported, use TLS instead"
                     .to_owned(),
                 ..refusal
             }),
@@ -251,7 +252,7 @@ pub(super) fn decode(
         true => Body::Raw { content_type: content_type.to_owned(), bytes: bytes.clone() },
         false if bytes.is_empty() => Body::None,
         false => {
-            let info = "Content-Type: neither application/xml nor application/json";
+            let info = "Content-Type: must be application/xml or application/json";
             Body::Malformed(Refusal::new(StatusCode::UnsupportedMediaType, info))
         }
     }
@@ -261,13 +262,13 @@ pub(super) fn decode(
 fn is_secured(bytes: &Bytes) -> bool {
     const NAMESPACES: [&[u8]; 2] =
         [b"http://www.w3.org/2001/04/xmlenc#", b"http://www.w3.org/2000/09/xmldsig#"];
-    // The envelope is the root element, so its namespace is near the beginning.
+    // The envelope is the root element, so its namespace is near the start.
     let head = &bytes[..bytes.len().min(1_024)];
     NAMESPACES.iter().any(|name| head.windows(name.len()).any(|seen| seen == *name))
 }
 
-/// Returns the method of a POST (docs/standard/bindings.md 2): a notify body notifies, no body or the arguments of a
-/// command alone execute, anything else creates.
+/// Returns the method of a POST (docs/standard/bindings.md 2): NOTIFY for a notification body, EXECUTE for no body or
+/// only command arguments, and CREATE for anything else.
 pub(super) fn post(body: &Body) -> Method {
     const NOTIFICATIONS: [&str; 4] = ["notify", "notifyCollection", "requestNotify", "responseNotify"];
     let root = |name| tables::struct_def(name).map_or("", |def| def.root_element);

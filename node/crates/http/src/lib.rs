@@ -1,15 +1,15 @@
 //! The HTTP binding (TS 102 921 Annex C): HTTP/1.1 and HTTP/2, plain or TLS.
 //!
-//! [`Server`] transports HTTP messages and knows nothing of ETSI; [`Binding`] is the service that maps them to
-//! primitives: target, identity, media types, body, conditions and query on the way in, status line, headers and body
-//! on the way out. [`Caller`] and [`response()`] are the reverse mapping, for requests of this SCL, which [`Client`]
+//! [`Server`] transports HTTP messages and knows nothing about ETSI. [`Binding`] is the service that maps them to
+//! primitives: target, identity, media types, body, conditions and query for a request; status line, headers and body
+//! for a response. [`Caller`] and [`response()`] are the reverse mapping, for this SCL's own requests, which [`Client`]
 //! sends.
 //!
-//! Requests are refused in this order: the address is malformed (400), the requestingEntity is missing or not accepted
-//! (402, 401, 403), the target is not below sclBase (404), the method is not supported (405), no acceptable format
-//! (406), the body is too large, too slow or exceeds the memory for all bodies (413, 408, 503). For writes, the body is
-//! read before the format is checked. The tree refuses everything else, after authorisation: a malformed body or query
-//! is passed to it as a refusal.
+//! Requests are rejected in this order: the address is malformed (400), the requestingEntity is missing or not accepted
+//! (402, 401, 403), the target is not below sclBase (404), the method is not supported (405), no format is acceptable
+//! (406), the body is too large, too slow or exceeds the memory budget for bodies (413, 408, 503). For writes, the body
+//! is read before the format is checked. The tree rejects everything else, after authorization: a malformed body or
+//! query is passed to it as a `Refusal`.
 //!
 //! [`handler`] is the interface to the component that responds. [`identity`] and [`request`] also serve the protocols that are
 //! translated to HTTP or follow its rules.
@@ -69,7 +69,7 @@ use identity::Identity;
 use std::sync::Arc;
 use tokio::net::TcpListener;
 
-/// Serves the mapping on a listener until `stop` resolves and the requests in flight have ended (limited by
+/// Serves the mapping on a listener until `stop` resolves and the in-flight requests have finished (limited by
 /// [`ServerConfig::drain_timeout`]).
 pub async fn serve<H: Handler, I: Identity>(
     listener: TcpListener,

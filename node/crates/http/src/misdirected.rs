@@ -1,4 +1,4 @@
-//! Plain HTTP at a listener for TLS: a sentence instead of an alert, which clients cannot show.
+//! Responds to plain HTTP on a TLS listener with an error message instead of a TLS alert, which clients cannot display.
 
 use banyan_net::plain_answer;
 use http::StatusCode;
@@ -8,19 +8,20 @@ use tokio::{
     net::TcpStream,
 };
 
-/// Answers a client that speaks plain HTTP, and waits until it has read the answer. A TLS handshake begins with 22, a request with a letter.
+/// Rejects a client that sends plain HTTP, and waits until it has read the response. A TLS handshake starts with the
+/// byte 22, an HTTP request with a letter.
 ///
 /// # Errors
-/// The client was refused, or is gone.
+/// The client was rejected or has disconnected.
 pub(super) async fn refuse(socket: &mut TcpStream) -> io::Result<()> {
     let mut first = [0];
     if socket.peek(&mut first).await? == 0 || !first[0].is_ascii_alphabetic() {
         return Ok(());
     }
-    let why = "this port expects TLS: the address begins with https://";
+    let why = "this port expects TLS; use a URL that starts with https://";
     socket.write_all(&plain_answer::last(StatusCode::BAD_REQUEST, why)).await?;
     socket.shutdown().await?;
-    // Closing with unread input would reset the connection, and the client might lose the answer.
+    // Closing with unread input would reset the connection, and the client might lose the response.
     let mut rest = [0; 1_024];
     while socket.read(&mut rest).await? > 0 {}
     Err(io::Error::new(io::ErrorKind::InvalidData, "plain HTTP"))

@@ -1,4 +1,5 @@
-//! Header names of the binding that HTTP does not define (docs/standard/bindings.md 3), in the standard's spelling, and one of our own.
+//! Header names of the binding that HTTP does not define (docs/standard/bindings.md 3), in the standard's spelling, and
+//! one Banyan-specific header.
 
 use http::HeaderName;
 
@@ -10,7 +11,8 @@ pub(super) const TRPDT: HeaderName = HeaderName::from_static("x-etsi-trpdt");
 /// groupRequestIdentifier; the standard names no header for it.
 pub(super) const GROUP_REQUEST: HeaderName = HeaderName::from_static("x-etsi-grouprequestidentifier");
 
-/// Members of a group that did not carry out a request, and all of them: `2/2`. The status is 200 whatever they answer.
+/// Number of group members that failed to execute a request, and the total: `2/2`. The status is 200 regardless of the
+/// members' responses.
 pub(super) const MEMBERS_FAILED: HeaderName = HeaderName::from_static("x-banyan-members-failed");
 
 const SPELLINGS: [(HeaderName, &str); 5] = [
@@ -21,7 +23,7 @@ const SPELLINGS: [(HeaderName, &str); 5] = [
     (GROUP_REQUEST, "X-etsi-groupRequestIdentifier"),
 ];
 
-/// Returns a header name in the spelling that the standard's readers know.
+/// Returns a header name with the capitalization that the standard uses.
 pub(super) fn spelled(name: &HeaderName) -> &str {
     SPELLINGS.iter().find(|(known, _)| known == name).map_or(name.as_str(), |(_, spelling)| spelling)
 }
@@ -31,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_spelling_is_the_name_in_other_letters() {
+    fn a_spelling_differs_from_the_name_only_in_case() {
         for (name, spelling) in SPELLINGS {
             assert_eq!(spelling.to_ascii_lowercase(), name.as_str());
             assert_eq!(spelled(&name), spelling);

@@ -1,8 +1,8 @@
 //! Maps outgoing request primitives to HTTP requests, and the responses back to response primitives
 //! (docs/standard/bindings.md 2 to 4). The reverse of [`crate::Binding`].
 //!
-//! No input from a peer is assumed to be well-formed: a request that cannot be written as an HTTP message is refused,
-//! malformed parts of an answer are left out, and a body in an unknown format stays as octets.
+//! No input from a peer is assumed to be well-formed: a request that cannot be written as an HTTP message is rejected,
+//! malformed parts of a response are omitted, and a body in an unknown format is kept as raw bytes.
 
 use crate::{
     names::{CONTACT_URI, CORRELATION_ID, GROUP_REQUEST, RCAT, TRPDT, spelled},
@@ -31,8 +31,8 @@ impl Caller {
     /// Writes a request to an absolute URI, which may have a query. The primitive's own target is not used.
     ///
     /// # Errors
-    /// The refusal that the request carries (a malformed body or query), or BAD_GATEWAY for a value that HTTP cannot
-    /// carry.
+    /// The `Refusal` that the request contains (a malformed body or query), or BAD_GATEWAY for a value that cannot be
+    /// represented in HTTP.
     pub fn request(
         &self,
         primitive: &RequestPrimitive,
@@ -88,8 +88,8 @@ impl Caller {
     }
 }
 
-/// Reads an answer. The `info` of a refusal is empty if it has no errorInfo: then it need not come from the other SCL,
-/// because a proxy's error page has none.
+/// Parses a response. The `info` of an error is empty if the response has no errorInfo. Such a response may be a
+/// proxy's error page rather than come from the other SCL.
 pub fn response(answer: Response<Bytes>, limits: &Limits) -> ResponsePrimitive {
     let (head, bytes) = answer.into_parts();
     let text = |name| head.headers.get(name).and_then(|value: &HeaderValue| value.to_str().ok());
@@ -121,8 +121,8 @@ pub fn response(answer: Response<Bytes>, limits: &Limits) -> ResponsePrimitive {
     primitive
 }
 
-/// Returns the status code for an HTTP status: the reverse of [`crate::http_status`]. An unknown status counts by its
-/// class.
+/// Returns the status code for an HTTP status: the reverse of [`crate::http_status`]. An unknown status is mapped by
+/// its class.
 pub fn status_code(status: http::StatusCode) -> StatusCode {
     match status.as_u16() {
         201 => StatusCode::Created,
@@ -147,7 +147,7 @@ pub fn status_code(status: http::StatusCode) -> StatusCode {
         503 => StatusCode::ServiceUnavailable,
         504 => StatusCode::GatewayTimeout,
         500..=599 => StatusCode::InternalServerError,
-        // Redirections are not followed, and 1xx is no final answer.
+        // Redirects are not followed, and 1xx is not a final response.
         _ => StatusCode::BadGateway,
     }
 }
@@ -212,7 +212,7 @@ fn write_conditions(conditions: &Conditions, headers: &mut HeaderMap) -> Result<
 
 fn set(headers: &mut HeaderMap, name: HeaderName, value: &str) -> Result<(), Refusal> {
     let value = HeaderValue::from_str(value)
-        .map_err(|_| refuse(&format!("{}: the value cannot stand in a header", spelled(&name))))?;
+        .map_err(|_| refuse(&format!("{}: not a valid header value", spelled(&name))))?;
     headers.insert(name, value);
     Ok(())
 }
@@ -228,7 +228,7 @@ mod tests {
     use banyan_codec::error_info;
 
     #[test]
-    fn a_refusal_of_an_scl_has_an_info_and_the_page_of_a_proxy_has_none() {
+    fn an_scl_error_has_an_info_and_a_proxy_error_page_has_none() {
         let own = |info| error_info(Format::Xml, StatusCode::NotFound, info);
         let page = |text: &'static str| Bytes::from_static(text.as_bytes());
         for (media, body, expected) in [
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn a_status_comes_back_as_it_went() {
+    fn status_codes_round_trip() {
         use StatusCode::*;
         for status in [
             Ok,

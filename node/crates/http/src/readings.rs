@@ -1,4 +1,4 @@
-//! Readings over HTTP: the format of the answer, the answer itself, and what is said to the sender of a batch.
+//! Readings over HTTP: format negotiation, the response to a query, and the receipt for a batch.
 
 pub(super) use banyan_codec::readings::Format;
 
@@ -32,23 +32,23 @@ const FORMATS: [(&str, &str, Format); 5] = [
     ("excel", "application/vnd.ms-excel", Format::Excel { has_decimal_comma: false }),
 ];
 
-/// Languages of countries that write 21,5, so that Excel expects semicolons between cells there.
+/// Languages that use a decimal comma (21,5), for which Excel expects semicolons between cells.
 const COMMA_LANGUAGES: &str = "af az be bg bs ca cs da de el es et eu fi fo fr gl hr hu hy id is it ka kk lt lv mk nb nl nn no pl pt \
      ro ru sk sl sq sr sv tr uk uz vi";
-/// Countries of these languages that write 21.5.
+/// Countries with one of these languages that use a decimal point (21.5).
 const POINT_COUNTRIES: &str = "CH LI MX US PR GT HN NI SV PA DO PE";
 
-/// Returns the format that a client asks for by the parameter `format`, else by Accept.
+/// Returns the format that the client requests with the `format` parameter, or else with Accept.
 pub(super) fn format(name: Option<&str>, accept: &Accept, headers: &HeaderMap) -> Result<Format, Refusal> {
     let format = match name {
         Some(name) => FORMATS.iter().find(|(known, ..)| *known == name).ok_or_else(|| {
             let names: Vec<&str> = FORMATS.iter().map(|(name, ..)| *name).collect();
-            Refusal::attribute("format", format_args!("no format; there are {}", names.join(", ")))
+            Refusal::attribute("format", format_args!("unknown format; expected one of {}", names.join(", ")))
         })?,
         None => {
             let media_types = FORMATS.map(|(_, media_type, _)| media_type);
             let best = accept.choose_type(&media_types).ok_or_else(|| {
-                let info = format!("Accept: none of {}", media_types.join(", "));
+                let info = format!("Accept: must allow one of {}", media_types.join(", "));
                 Refusal::new(StatusCode::NotAcceptable, info)
             })?;
             &FORMATS[best]
@@ -60,7 +60,7 @@ pub(super) fn format(name: Option<&str>, accept: &Accept, headers: &HeaderMap) -
     })
 }
 
-/// Returns true if the client's first language is one of a country that writes 21,5.
+/// Returns true if the client's first language uses a decimal comma.
 fn has_decimal_comma(headers: &HeaderMap) -> bool {
     let languages =
         headers.get(header::ACCEPT_LANGUAGE).and_then(|value| value.to_str().ok()).unwrap_or_default();
@@ -96,7 +96,7 @@ pub(super) fn response(
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(format.media_type()));
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("private, no-cache"));
     headers.insert(header::VARY, HeaderValue::from_static("accept"));
-    // Names and texts can come from anybody: a browser must not guess that they are a document.
+    // Names and texts are untrusted, so a browser must not sniff them as a document.
     headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     if let Format::Excel { .. } = format {
         headers.insert(header::VARY, HeaderValue::from_static("accept, accept-language"));
@@ -117,8 +117,8 @@ enum Rest {
     Failed(ListingError),
 }
 
-/// Writes the rest of a document as its lines come. After an error the last line is `{"error":"..."}` in every format, and the
-/// response is aborted, so that no client takes it for complete.
+/// Writes the rest of a document as its lines arrive. After an error the last line is `{"error":"..."}` in every
+/// format, and the response is aborted, so that no client mistakes it for complete.
 fn document(lines: LineStream, writer: Writer) -> impl Stream<Item = Result<Bytes, ListingError>> {
     stream::unfold(Some(Rest::Lines(lines, writer)), |rest| async {
         let (mut lines, mut writer) = match rest? {
@@ -148,7 +148,7 @@ fn write(writer: &mut Writer, lines: &Lines) -> Vec<u8> {
     }
 }
 
-/// Returns the query with another beginning. The rest of it stays as the client wrote it.
+/// Returns the query for the next page. The other parameters stay as the client wrote them.
 fn next_query(query: &str, next: NextLines) -> String {
     const CHANGED: [&str; 4] = ["since", "until", "newest", "skip"];
     let name = |pair: &&str| pair.split('=').next().unwrap_or_default().to_owned();
@@ -164,7 +164,7 @@ fn next_query(query: &str, next: NextLines) -> String {
     kept.map(str::to_owned).chain(changed).collect::<Vec<_>>().join("&")
 }
 
-/// Adds to the answer for a batch what was found in it. Other answers stay as they are.
+/// Replaces the response to a stored batch with a receipt that summarizes the batch. Other responses are unchanged.
 pub(super) fn receipt(answer: ResponsePrimitive, batch: &NewBatch) -> ResponsePrimitive {
     let Body::Representation(instance) = &answer.body else { return answer };
     if instance.resource_type != ResourceType::ContentInstance {

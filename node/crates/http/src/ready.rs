@@ -1,4 +1,4 @@
-//! Health check of one process by another of the same program, for containers without other tools.
+//! Readiness check of a running process by a second invocation of the same binary, for containers without other tools.
 
 use crate::{Client, ClientConfig, SendError};
 use bytes::Bytes;
@@ -7,27 +7,27 @@ use std::{net::SocketAddr, time::Duration};
 
 const WITHIN: Duration = Duration::from_secs(3);
 
-/// Reason why a process is not ready, or cannot be asked.
+/// Reason why a process is not ready, or cannot be queried.
 #[derive(Debug, thiserror::Error)]
 pub enum NotReady {
-    /// Its settings have no port to ask.
-    #[error("admin: must be set, for it is what --ready asks")]
+    /// The settings have no `admin` address to query.
+    #[error("--ready needs the `admin` address; set it in the configuration")]
     NoAdmin,
-    /// It does not run, or hangs.
-    #[error("{admin} does not answer")]
+    /// The process is not running, or hangs.
+    #[error("{admin} does not respond")]
     Silent {
-        /// Address of the port.
+        /// The `admin` address.
         admin: SocketAddr,
         /// The cause.
         #[source]
         source: SendError,
     },
-    /// It reports why it is not ready.
+    /// The process reports why it is not ready.
     #[error("{0}")]
     Says(String),
 }
 
-/// Asks the `admin` port of a process on this machine for `/readyz`.
+/// Requests `/readyz` from the `admin` port of a process on this machine.
 ///
 /// # Errors
 /// [`NotReady`].
@@ -35,7 +35,7 @@ pub async fn ask(admin: Option<SocketAddr>) -> Result<(), NotReady> {
     let admin = admin.ok_or(NotReady::NoAdmin)?;
     // Linux connects to the loopback address if the unspecified address is given.
     let request = Request::get(format!("http://{admin}/readyz")).body(Bytes::new());
-    let request = request.expect("an address and a path are a URI");
+    let request = request.expect("an address and a path form a valid URI");
     let answer = Client::new(ClientConfig::default()).send(request, WITHIN).await;
     let answer = answer.map_err(|source| NotReady::Silent { admin, source })?;
     match answer.status() {

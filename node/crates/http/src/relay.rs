@@ -1,6 +1,5 @@
-//! Passes requests on to the application or SCL that they are for, and returns its answer
-//! (docs/standard/procedures.md 12, 13). The requestingEntity stays the same (docs/standard/sources.md D-21); this SCL
-//! adds itself to `Via`.
+//! Forwards requests to the application or SCL that they are for, and returns the response (docs/standard/procedures.md
+//! 12, 13). The requestingEntity stays the same (docs/standard/sources.md D-21); this SCL adds itself to `Via`.
 
 use crate::{
     Client, Response, SendError,
@@ -16,16 +15,16 @@ use http::{HeaderMap, HeaderName, HeaderValue, Request, Uri, header, request::Pa
 use std::{sync::Arc, time::Duration};
 use tokio::sync::Semaphore;
 
-/// Passes requests on.
+/// Forwards requests.
 #[derive(Clone, Debug)]
 pub struct Relay {
     /// Sends the requests.
     pub client: Client,
     /// Identity of this SCL in the requests.
     pub caller: Caller,
-    /// Time limit for an answer.
+    /// Timeout for a response.
     pub timeout: Duration,
-    /// Limits the number of requests under way; further ones are answered with SERVICE_UNAVAILABLE.
+    /// Limits the number of in-flight requests; further requests are rejected with SERVICE_UNAVAILABLE.
     pub room: Arc<Semaphore>,
 }
 
@@ -36,11 +35,11 @@ pub struct Hop {
     pub uri: String,
     /// Authority for the Host header, if it differs from that of `uri` (a point of contact).
     pub host: Option<String>,
-    /// The communicationChannel through which the request travels to `uri`, if its SCL cannot be called.
+    /// The communicationChannel through which the request is sent to `uri`, if the SCL cannot be reached directly.
     pub channel: Option<Path>,
 }
 
-/// A request that may be passed on.
+/// A request to forward.
 pub(super) struct RelayRequest<'a> {
     pub(super) head: &'a Parts,
     pub(super) bytes: Bytes,
@@ -80,8 +79,8 @@ const BACK: [HeaderName; 11] = [
 ];
 
 impl Relay {
-    /// Passes a request on and returns the unchanged answer; BAD_GATEWAY if there was none, GATEWAY_TIMEOUT if it was
-    /// not in time. `alternatives`: see [`Client::send_to_any`].
+    /// Forwards a request and returns the unchanged response; BAD_GATEWAY if there was none, GATEWAY_TIMEOUT after a
+    /// timeout. `alternatives`: see [`Client::send_to_any`].
     pub(super) async fn pass_on(
         &self,
         hop: &Hop,
@@ -89,7 +88,7 @@ impl Relay {
         original: RelayRequest<'_>,
     ) -> Result<Response, Refusal> {
         let Ok(_permit) = self.room.try_acquire() else {
-            return Err(Refusal::new(StatusCode::ServiceUnavailable, "too many requests are passed on"));
+            return Err(Refusal::new(StatusCode::ServiceUnavailable, "too many requests are being forwarded; retry later"));
         };
         let request = self.request(hop, original)?;
         let answer =
@@ -103,8 +102,8 @@ impl Relay {
         Ok(response_for_requester(answer))
     }
 
-    /// Returns the requestNotify for a request that travels through a channel. `answer_at` is the path to which the
-    /// answer is posted.
+    /// Returns the requestNotify for a request that is sent through a channel. `answer_at` is the path to which the
+    /// response is posted.
     pub(super) fn channel_request(
         &self,
         hop: &Hop,
@@ -137,7 +136,7 @@ impl Relay {
         *request.uri_mut() = uri.parse::<Uri>().map_err(|error| impossible(&error))?;
         copy(&ONWARD, &original.head.headers, request.headers_mut());
         events::refuse(request.headers_mut());
-        // Some servers wait for a body, or refuse, if a POST does not declare that it has none.
+        // Some servers wait for a body, or reject the request, if a POST does not declare that it has none.
         if request.body().is_empty() && matches!(*request.method(), http::Method::POST | http::Method::PUT) {
             request.headers_mut().insert(header::CONTENT_LENGTH, HeaderValue::from_static("0"));
         }
@@ -150,7 +149,7 @@ impl Relay {
     }
 }
 
-/// Returns an answer in the form for the requester.
+/// Converts the next hop's response to the response for the requester.
 pub(super) fn response_for_requester(answer: http::Response<Bytes>) -> Response {
     let (head, bytes) = answer.into_parts();
     let mut response = Response::new(bytes.into());

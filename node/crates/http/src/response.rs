@@ -1,4 +1,4 @@
-//! Writes an answer: status line, headers, body (docs/standard/bindings.md 3.1 and 4).
+//! Writes a response: status line, headers, body (docs/standard/bindings.md 3.1 and 4).
 
 use crate::{
     Response, ResponseBody, accept::Accept, handler::Pages, intake, names, request::conditions::http_date,
@@ -10,17 +10,17 @@ use banyan_model::{Body, Method, ResponsePrimitive, StatusCode, Value, value::St
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, header};
 
-/// Statuses of members that carried out a request to their group.
+/// Statuses of group members that executed a request successfully.
 const CARRIED_OUT: [&str; 4] = ["STATUS_OK", "STATUS_CREATED", "STATUS_ACCEPTED", "STATUS_NOT_MODIFIED"];
 
-/// Retry-After of a 503 that does not say when to try again, in milliseconds.
+/// Default Retry-After of a 503, in milliseconds.
 const RETRY_AFTER_MS: u32 = 1_000;
 
-/// The reason of an error, for protocols that have no room for its errorInfo.
+/// The error message, for protocols whose responses are too small for an errorInfo.
 #[derive(Clone)]
 pub struct ErrorText(pub String);
 
-/// Properties of the request that affect its answer.
+/// Properties of the request that affect its response.
 pub(super) struct ResponseContext {
     /// The negotiated format, or the default where none is acceptable.
     pub(super) format: Format,
@@ -32,13 +32,13 @@ pub(super) struct ResponseContext {
     pub(super) is_secure: bool,
     /// Authority that the client used.
     pub(super) authority: Option<String>,
-    /// Value of WWW-Authenticate for a client that has not proved who it is.
+    /// Value of WWW-Authenticate for an unauthenticated client.
     pub(super) challenge: Option<&'static str>,
     /// True if the client exceeded a rate limit: 429, for which the standard has no status code.
     pub(super) is_over_rate: bool,
     /// True if the path leads to raw content, which has one representation.
     pub(super) is_content: bool,
-    /// True for a GET, whose answer a cache might keep.
+    /// True for a GET, whose response might be cached.
     pub(super) is_retrieve: bool,
     /// True if a browser may render the response as a page.
     pub(super) is_navigation: bool,
@@ -69,14 +69,14 @@ impl ResponseContext {
 }
 
 impl ResponseContext {
-    /// Answers whoever accepts everything in JSON, not in XML.
+    /// Selects JSON instead of XML for a client that accepts both.
     pub(super) fn prefer_json(&mut self) {
         self.format = self.accept.choose(Format::Json).unwrap_or(Format::Json);
     }
 }
 
-/// Returns the refusal of a request that no [`crate::Binding`] can answer yet. Its errorInfo has the format that the
-/// request accepts.
+/// Returns the error response to a request that no [`crate::Binding`] can handle yet. Its errorInfo has the format that
+/// the request accepts.
 pub fn refusal<B>(request: &Request<B>, refusal: impl Into<ResponsePrimitive>) -> Response {
     write(refusal.into(), None, &ResponseContext::new(request.method(), request.headers()))
 }
@@ -111,7 +111,7 @@ pub fn http_status(status: StatusCode) -> http::StatusCode {
     }
 }
 
-/// Writes an answer; `rest` has the remaining pages of its lists.
+/// Writes a response; `rest` has the remaining pages of its lists.
 pub(super) fn write(answer: ResponsePrimitive, rest: Option<Pages>, context: &ResponseContext) -> Response {
     let answer = match unacceptable(&answer, context) {
         Some(refused) => refused,
@@ -145,8 +145,8 @@ pub(super) fn write(answer: ResponsePrimitive, rest: Option<Pages>, context: &Re
     response
 }
 
-/// Returns an answer in the form for the contact of an asynchronous request (docs/standard/bindings.md 7). `public_uri`
-/// precedes local addresses.
+/// Converts a response to the responseNotify for the contact of an asynchronous request (docs/standard/bindings.md 7).
+/// `public_uri` is prepended to local addresses.
 pub fn response_notify(
     style: impl Into<Style>,
     public_uri: &str,
@@ -167,21 +167,20 @@ pub fn response_notify(
     }
 }
 
-/// Refuses an answer to a GET whose media type is not acceptable. Content can be checked only here, when its type is
-/// known; so can a document that was let through because its path looked like content. Completed writes are not
-/// refused.
+/// Returns a 406 for a response to a GET whose media type is not acceptable. Content can be checked only here, once its
+/// type is known; the same holds for a document whose path looked like content. Completed writes are never rejected.
 fn unacceptable(answer: &ResponsePrimitive, context: &ResponseContext) -> Option<ResponsePrimitive> {
     if !context.is_retrieve {
         return None;
     }
     let info = match &answer.body {
         Body::Raw { content_type, .. } if !context.accept.allows(content_type) => {
-            format!("Accept: the content is {content_type}")
+            format!("Accept: must allow {content_type}, the media type of the content")
         }
         Body::Representation(_) | Body::Attribute { .. } | Body::Message(_)
             if !context.is_acceptable && answer.status == StatusCode::Ok =>
         {
-            "Accept: neither application/xml nor application/json".to_owned()
+            "Accept: must allow application/xml or application/json".to_owned()
         }
         _ => return None,
     };
@@ -193,7 +192,7 @@ fn document(answer: &ResponsePrimitive, style: Style) -> Option<(HeaderValue, By
     let ours = || HeaderValue::from_static(style.format.media_type());
     if let Body::Raw { content_type, bytes } = &answer.body {
         let stored = HeaderValue::from_str(content_type);
-        // A stored type may be no valid header value, if it was written by XML.
+        // A stored type that was sent in XML may not be a valid header value.
         let content_type = stored.unwrap_or(HeaderValue::from_static("application/octet-stream"));
         return Some((content_type, bytes.clone()));
     }
@@ -235,10 +234,10 @@ fn headers(
     if status == http::StatusCode::UNAUTHORIZED {
         challenge(context.challenge, headers);
     }
-    // The format of the answer depends on Accept, and so does its refusal.
+    // The response format depends on Accept, even for errors.
     headers.insert(header::VARY, HeaderValue::from_static("accept"));
     if context.is_retrieve {
-        // The answer depends on `From`, which a shared cache does not consider.
+        // The response depends on `From`, which a shared cache does not consider.
         headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("private, no-cache"));
     }
     // An XML document can have stored elements of any namespace, including XHTML's `script`.
@@ -247,13 +246,13 @@ fn headers(
     }
 }
 
-/// Keeps a browser from running a body that a client has supplied with the origin of this edge, and from guessing its type.
+/// Prevents a browser from running client-supplied content with this edge's origin, and from sniffing its type.
 pub(super) fn sandbox(headers: &mut HeaderMap) {
     headers.insert(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox"));
     headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
 }
 
-/// Returns how many members of a group did not carry out a request, if any: `1/2`.
+/// Returns how many members of a group failed to execute a request, if any: `1/2`.
 fn failed_members(body: &Body) -> Option<String> {
     let Body::Message(Struct { name: "MembersContentResponses", fields: members }) = body else {
         return None;
@@ -267,16 +266,16 @@ fn failed_members(body: &Body) -> Option<String> {
     (failed > 0).then(|| format!("{failed}/{}", members.len()))
 }
 
-/// Adds the challenge that a 401 must have (RFC 9110 15.5.2): some clients fail without one and do not show the status.
-/// The second one is for clients that have signed in and may not do this. It asks for nothing that could be typed, so
-/// neither browsers nor people sign in again in vain.
+/// Adds the challenge that a 401 must have (RFC 9110 15.5.2); without one, some clients fail and do not show the
+/// status. An authenticated client that lacks permission gets only a Bearer challenge, which does not make browsers or
+/// people sign in again in vain.
 pub(super) fn challenge(missing_proof: Option<&'static str>, headers: &mut HeaderMap) {
     let Some(first) = missing_proof else {
         let refused = "Bearer realm=\"m2m\", error=\"insufficient_scope\"";
         headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static(refused));
         return;
     };
-    // In lines of their own, since many clients read only the first challenge of a line.
+    // Separate header lines, since many clients read only the first challenge of a line.
     headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static(first));
     headers.append(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer realm=\"m2m\""));
 }
@@ -309,13 +308,13 @@ fn allow(methods: &[Method]) -> String {
     verbs.join(", ")
 }
 
-/// Sets a header made from stored text. An invalid value is left out, so that the answer does not fail.
+/// Sets a header from stored text. An invalid value is omitted, so that the response does not fail.
 pub(super) fn set(headers: &mut HeaderMap, name: HeaderName, value: String) {
     match HeaderValue::try_from(value) {
         Ok(value) => {
             headers.insert(name, value);
         }
-        Err(failure) => tracing::warn!(%name, %failure, "a header value could not be written"),
+        Err(failure) => tracing::warn!(%name, %failure, "omitted a response header with an invalid value"),
     }
 }
 
@@ -324,7 +323,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_has_the_format_that_the_request_accepts() {
+    fn an_error_has_the_format_that_the_request_accepts() {
         for (accept, media_type, beginning) in [
             ("application/json", "application/json", "{"),
             ("application/xml", "application/xml", "<"),

@@ -1,8 +1,8 @@
-//! HTTP server: connections, their limits and their end. The [`Service`] interprets the requests.
+//! HTTP server: accepts, limits and closes connections. The [`Service`] interprets the requests.
 //!
-//! The [`Acceptor`] limits the connections of each source. One watch for each connection limits every way of holding it
-//! idle; the [`Guard`] limits slow headers and answers that are not read. Bodies have a deadline and a minimum rate of
-//! their own ([`crate::Config::body_timeout`]).
+//! The [`Acceptor`] limits the connections per source. One timer per connection covers every way of keeping it idle;
+//! the [`Guard`] limits slow headers and unread responses. Bodies have their own deadline and minimum rate
+//! ([`crate::Config::body_timeout`]).
 
 use crate::{
     Response,
@@ -29,9 +29,9 @@ use tokio::{
 };
 use tracing::debug;
 
-/// Answers HTTP requests.
+/// Handles HTTP requests.
 pub trait Service: Send + Sync + 'static {
-    /// Answers one request. Must return: the server waits for it when it stops.
+    /// Handles one request. The future must complete, because the server waits for it on shutdown.
     fn call(&self, request: Request<Incoming>, peer: &Peer) -> impl Future<Output = Response> + Send;
 }
 
@@ -44,36 +44,37 @@ impl<S: Service> Service for Arc<S> {
 /// Limits of a listener.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ServerConfig {
-    /// Limit of simultaneous connections; further ones wait in the kernel's backlog. Default 10,000.
+    /// Maximum number of concurrent connections; further connections wait in the kernel's backlog. Default 10,000.
     pub connections_max: usize,
-    /// Limit for a request's line and headers in octets, at least 8,192; beyond it the answer is 431. Default 16 KiB.
+    /// Maximum size of a request's line and headers in bytes, at least 8,192; larger requests are rejected with 431.
+    /// Default 16 KiB.
     pub header_bytes_max: usize,
-    /// Limit of simultaneous requests on one HTTP/2 connection. Default 128.
+    /// Maximum number of concurrent requests on one HTTP/2 connection. Default 128.
     pub streams_max: u32,
-    /// Time limit for the TLS handshake. Default 10 s.
+    /// Timeout for the TLS handshake. Default 10 s.
     pub handshake_timeout: Duration,
-    /// Time limit for a header, from the first octet of its request (for the first request: from the handshake).
-    /// Default 10 s.
-    pub header_timeout: Duration,
-    /// Limit of simultaneous connections of one source (IPv4 address, IPv6 /64); further ones are reset. Default 5,000;
-    /// 0 disables it.
-    pub source_connections_max: usize,
-    /// Limit of connections of one source whose handshake or first header is not complete. Default 1,024; 0 disables
-    /// it.
-    pub source_half_open_max: usize,
-    /// Limit of handshakes per second of one network (IPv4 /24, IPv6 /64), with twice as many at once. Default 1,000; 0
-    /// disables it.
-    pub handshakes_per_second: u32,
-    /// Minimum rate in octets per second at which a peer must read an answer that was blocked for 60 s. Default 100; 0
-    /// disables it.
-    pub answer_rate_min: u64,
-    /// Time limit from the last answer (or the start) to the next request; ends idle keep-alive connections. Default 60
+    /// Timeout for a header, from the first byte of its request (for the first request: from the handshake). Default 10
     /// s.
+    pub header_timeout: Duration,
+    /// Maximum number of concurrent connections per source (IPv4 address, IPv6 /64); further connections are reset.
+    /// Default 5,000; 0 disables the limit.
+    pub source_connections_max: usize,
+    /// Maximum number of connections per source whose handshake or first header is incomplete. Default 1,024; 0
+    /// disables the limit.
+    pub source_half_open_max: usize,
+    /// Maximum handshakes per second per network (IPv4 /24, IPv6 /64), with a burst of twice as many. Default 1,000; 0
+    /// disables the limit.
+    pub handshakes_per_second: u32,
+    /// Minimum rate in bytes per second at which a peer must read a response that has been blocked for 60 s. Default
+    /// 100; 0 disables the check.
+    pub answer_rate_min: u64,
+    /// Timeout from the last response (or the start) to the next request; closes idle keep-alive connections. Default
+    /// 60 s.
     pub idle_timeout: Duration,
-    /// Time for which a stopping server still answers on existing connections. Each answer announces that it is the
-    /// last, so that a busy client does not find its connection closed under the next request. Default 0.
+    /// Time for which a stopping server still serves existing connections. Each response announces that the connection
+    /// closes, so that a busy client does not send its next request on a closed connection. Default 0.
     pub last_answers: Duration,
-    /// Time limit for requests in flight when the server stops. Default 10 s.
+    /// Timeout for in-flight requests when the server stops. Default 10 s.
     pub drain_timeout: Duration,
 }
 
@@ -97,8 +98,8 @@ impl Default for ServerConfig {
 }
 
 impl ServerConfig {
-    /// Returns the limits for an operator's listener: it has few clients, and others must not use up the process's file
-    /// descriptors.
+    /// Returns the limits for an admin listener, which has few clients and must not let others exhaust the process's
+    /// file descriptors.
     pub fn for_operators() -> ServerConfig {
         ServerConfig { connections_max: 256, source_connections_max: 64, ..ServerConfig::default() }
     }
@@ -107,11 +108,11 @@ impl ServerConfig {
 /// An HTTP/1.1 and HTTP/2 server.
 #[derive(Clone, Debug)]
 pub struct Server {
-    /// Its limits.
+    /// The server's limits.
     pub config: ServerConfig,
     /// Channel that secures the connections. Default: plain TCP.
     pub channel: Arc<dyn Channel>,
-    /// Counts what the limits refuse.
+    /// Counts rejections by the limits.
     pub refused: Arc<RefusalCounters>,
 }
 
@@ -121,16 +122,16 @@ impl Default for Server {
     }
 }
 
-/// Time for which an answer may be blocked before the minimum rate applies.
+/// Time for which a response may be blocked before the minimum rate applies.
 const ANSWER_GRACE: Duration = Duration::from_secs(60);
 
-/// Timeout for the acknowledgement of sent data, in milliseconds. It also ends a connection whose receive window stays
+/// Timeout for the acknowledgment of sent data, in milliseconds. It also closes a connection whose receive window stays
 /// closed, so it is longer than [`ANSWER_GRACE`].
 #[cfg(target_os = "linux")]
 const UNACKNOWLEDGED_MS_MAX: u32 = 120_000;
 
-/// Limits of streams that an HTTP/2 client opens and resets before they are handled, and of errors that make the server
-/// reset a stream; beyond either the connection ends (CVE-2023-44487, CVE-2025-8671).
+/// Limits for streams that an HTTP/2 client opens and resets before they are handled, and for errors that make the
+/// server reset a stream. Exceeding either closes the connection (CVE-2023-44487, CVE-2025-8671).
 const PENDING_RESETS_MAX: usize = 20;
 const ERROR_RESETS_MAX: usize = 256;
 
@@ -223,11 +224,11 @@ async fn connection<S: Service>(shared: &Arc<ServerState<S>>, new: NewConnection
             exchange(shared, guard, activity, peer).await;
         }
         Ok(Err(failure)) => debug!(%address, %failure, "handshake failed"),
-        Err(_) => debug!(%address, "handshake took too long"),
+        Err(_) => debug!(%address, "handshake timed out"),
     }
 }
 
-/// Runs one connection until the peer, idleness or the server's stop ends it.
+/// Serves one connection until the peer closes it, it times out, or the server stops.
 async fn exchange<S: Service>(
     shared: &Arc<ServerState<S>>,
     stream: Guard<Box<dyn Stream>, HalfOpen>,
@@ -245,7 +246,7 @@ async fn exchange<S: Service>(
             let mut open_request = OpenRequest::begin(&activity);
             let activity = Arc::clone(&activity);
             async move {
-                // HTTP/2 announces the end by a frame.
+                // HTTP/2 announces the close with a GOAWAY frame instead.
                 let can_announce_end = request.version() < Version::HTTP_2;
                 let mut response = activity.scope(shared.service.call(request, &peer)).await;
                 open_request.end_handling();
@@ -266,7 +267,7 @@ async fn exchange<S: Service>(
         tokio::select! {
             ended = &mut connection => {
                 if let Err(failure) = ended {
-                    debug!(address = %peer.address, %failure, "connection ended");
+                    debug!(address = %peer.address, %failure, "connection closed with an error");
                 }
                 return;
             }
@@ -294,9 +295,9 @@ async fn exchange<S: Service>(
     }
 }
 
-/// Resolves when the server has stopped and busy clients had time for a last answer.
+/// Resolves when the server has stopped and busy clients have had time for a last response.
 async fn stop_after_last_answers<S>(shared: &ServerState<S>) {
-    // A dropped sender means the server's end, too.
+    // A dropped sender also means that the server has stopped.
     let _ = shared.stopped.clone().wait_for(|stopped| *stopped).await;
     sleep(shared.server.config.last_answers).await;
 }
@@ -317,7 +318,7 @@ async fn closed(session: Option<&Session>) {
 fn limit_retransmission(socket: &tokio::net::TcpStream) {
     use nix::sys::socket::{setsockopt, sockopt::TcpUserTimeout};
     if let Err(failure) = setsockopt(socket, TcpUserTimeout, &UNACKNOWLEDGED_MS_MAX) {
-        debug!(%failure, "TCP_USER_TIMEOUT could not be set");
+        debug!(%failure, "failed to set TCP_USER_TIMEOUT");
     }
 }
 

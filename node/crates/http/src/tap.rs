@@ -1,11 +1,11 @@
-//! Records what a request turned out to be, for the console.
+//! Records the entity and body of a request, for the console.
 
 use banyan_model::Entity;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::sync::Arc;
 
-/// Number of octets that are kept of a body.
+/// Maximum number of body bytes that are recorded.
 const BODY_MAX: usize = 4 << 10;
 
 /// Records details of a request that its headers do not show, if put into the request's extensions.
@@ -17,7 +17,7 @@ pub struct RequestTap(Arc<Mutex<RequestDetails>>);
 pub struct RequestDetails {
     /// The requestingEntity; `None` if none was accepted.
     pub entity: Option<Entity>,
-    /// The beginning of the body.
+    /// The first bytes of the body.
     pub body: Bytes,
 }
 
@@ -30,7 +30,7 @@ impl RequestTap {
         self.0.lock().body = Bytes::copy_from_slice(&bytes[..bytes.len().min(BODY_MAX)]);
     }
 
-    /// Returns the details; complete once the request was answered.
+    /// Returns the details, which are complete once the request has been handled.
     pub fn seen(&self) -> RequestDetails {
         self.0.lock().clone()
     }

@@ -1,4 +1,4 @@
-//! Ends long polls, held requests and long listings when the credential of their request stops being valid.
+//! Terminates long polls, held requests and long listings when the request's credential becomes invalid.
 
 use super::Binding;
 use crate::{
@@ -19,16 +19,16 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         self.identity.watch(&self.identity.credential(peer, claims, entity))
     }
 
-    /// Watches the credential of a request. The requester is identified again, so that the many short requests need not
-    /// keep a copy of it.
+    /// Watches the credential of a request. The requester is identified again, so that the common short requests do not
+    /// have to keep a copy of the identity.
     pub(super) async fn watch_request(&self, head: &Parts, peer: &Peer) -> Result<CredentialWatch, Refusal> {
         let claims = Claims::from(&head.headers);
         let entity = self.requesting_entity(peer, &claims).await?;
         Ok(self.watch_credential(peer, &claims, &entity))
     }
 
-    /// Waits for a response that may take long, unless the credential ends first. A polled message that is dropped here
-    /// stays unconfirmed, so the next poll gets it.
+    /// Waits for a slow response, unless the credential becomes invalid first. A polled message that is dropped here
+    /// stays unconfirmed, so the next poll receives it.
     pub(super) async fn while_valid(
         &self,
         watch: CredentialWatch,
@@ -46,7 +46,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
     }
 }
 
-/// Fails a listing at the first part that is ready after its credential has ended.
+/// Fails a listing at the first part that is ready after the credential has become invalid.
 pub(super) fn until_ended<T>(
     parts: impl Stream<Item = Result<T, ListingError>>,
     watch: CredentialWatch,

@@ -1,4 +1,4 @@
-//! First step of reading a request: its target, requestingEntity and method, and the limits for its client.
+//! First step of reading a request: its target, requestingEntity and method, and the client's rate limits.
 
 use super::{Binding, refused};
 use crate::{
@@ -20,13 +20,13 @@ use banyan_model::{
 use banyan_net::{Peer, Unmetered};
 use http::{Version, request::Parts, uri::Authority};
 
-/// Head of a request that is within the limits.
+/// Head of a request that has passed the rate limits.
 pub(super) struct RequestHead {
-    /// The method; that of a POST is determined later from its body.
+    /// The method. For a POST it is determined later from the body.
     pub(super) method: Method,
     pub(super) destination: Destination,
     pub(super) requesting_entity: Entity,
-    /// The SCLs that passed the request on.
+    /// The SCLs that forwarded the request.
     pub(super) via: Vec<String>,
     /// The URI at which the client reached this SCL.
     pub(super) reached_at: Option<String>,
@@ -53,7 +53,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         context.authority = authority;
         intake::framing(&head.headers).map_err(refused)?;
         let requesting_entity = self.requesting_entity(peer, claims).await.map_err(refused)?;
-        // From here on a 401 means that the entity lacks a right.
+        // From here on, a 401 means that the entity lacks a permission.
         context.challenge = None;
         self.count_entity(head, peer, &requesting_entity).inspect_err(|_| context.is_over_rate = true)?;
         let method = method_of(&head.method)?;
@@ -61,26 +61,26 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             && head.uri.path().ends_with('/')
             && matches!(&destination, Destination::Local(path) if is_list(path))
         {
-            let info = "targetID: ends with the empty name of an entry; the whole list is addressed without the slash";
+            let info = "targetID: the list entry name is empty; omit the trailing slash to delete the whole list";
             return Err(refused(Refusal::new(StatusCode::BadRequest, info)));
         }
         let via = via::without_loop(scl, claims).map_err(refused)?;
         Ok(RequestHead { method, destination, requesting_entity, via, reached_at })
     }
 
-    /// Counts a request against the limit of its source. Another protocol at the same port calls this and the next two, so that
-    /// its requests share the limits.
+    /// Counts a request against the rate limit of its source. Other protocols on the same port call this method,
+    /// `count_entity` and `requesting_entity`, so that their requests share the limits.
     ///
     /// # Errors
-    /// It is above the limit; the answer says how long to wait.
+    /// The limit is exceeded; the response specifies how long to wait.
     pub fn count_source(&self, peer: &Peer) -> Result<(), Box<ResponsePrimitive>> {
         self.rates.by_source(peer, &self.refused)
     }
 
-    /// Counts a request against the limits of its entity, and records that for the console.
+    /// Counts a request against the rate limits of its entity, and records the entity for the console.
     ///
     /// # Errors
-    /// It is above a limit; the answer says how long to wait.
+    /// A limit is exceeded; the response specifies how long to wait.
     pub fn count_entity(
         &self,
         head: &Parts,
@@ -96,16 +96,16 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         self.rates.by_entity(&self.config.scl, || self.identity.payer(peer, entity), &self.refused)
     }
 
-    /// Returns the requestingEntity, if the client may claim to be it.
+    /// Authenticates the client and returns its requestingEntity.
     ///
     /// # Errors
-    /// Those of [`Identity::requester`].
+    /// The errors of [`Identity::requester`].
     pub async fn requesting_entity(&self, peer: &Peer, claims: &Claims<'_>) -> Result<Entity, Refusal> {
         identity::entity(&*self.identity, peer, claims).await
     }
 
-    /// Returns the URI at which the client reached this SCL, for use in addresses given to others. The operator's
-    /// setting wins over an authority that only the client claims; it also has the right scheme when a proxy in front
+    /// Returns the URI at which the client reached this SCL, for use in addresses given to others. The configured URI
+    /// takes precedence over an authority that only the client claims, and has the correct scheme when a proxy in front
     /// of the edge terminates TLS.
     fn reached_at(&self, target: &Target, peer: &Peer) -> Option<String> {
         let public = self.config.public_uri.as_deref();
@@ -120,8 +120,8 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         })
     }
 
-    /// True if the public address is this authority over TLS; if not the edge, a proxy in front of it terminates that
-    /// TLS.
+    /// True if the public URI is this authority with `https`. TLS is then terminated by the edge or by a proxy in front
+    /// of it.
     fn is_public_by_tls(&self, used: Option<&str>) -> bool {
         let public = self.config.public_uri.as_deref().and_then(Uri::parse);
         let normal = |authority| normal_authority("https", authority);
@@ -146,17 +146,17 @@ fn address<'a>(head: &'a Parts, peer: &Peer) -> Address<'a> {
     }
 }
 
-/// Returns the method for an HTTP verb; that of a POST is determined later from its body.
+/// Returns the method for an HTTP verb. For a POST it is determined later from the body.
 pub(super) fn method_of(verb: &http::Method) -> Result<Method, Box<ResponsePrimitive>> {
     match *verb {
-        // hyper omits the body of an answer to HEAD.
+        // hyper omits the body of a response to HEAD.
         http::Method::GET | http::Method::HEAD => Ok(Method::Retrieve),
         http::Method::POST => Ok(Method::Create),
         http::Method::PUT => Ok(Method::Update),
         http::Method::DELETE => Ok(Method::Delete),
         _ => {
             let mut refusal =
-                Refusal::new(StatusCode::MethodNotAllowed, "method: no primitive is mapped to it");
+                Refusal::new(StatusCode::MethodNotAllowed, "method: not supported; use GET, HEAD, POST, PUT or DELETE");
             refusal.allow = vec![Method::Retrieve, Method::Create, Method::Update, Method::Delete];
             Err(refused(refusal))
         }

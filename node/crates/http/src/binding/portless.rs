@@ -1,8 +1,9 @@
 //! Requests whose Host lacks the port: MicroPython's `requests`, older ESP32 libraries and nginx with `Host $host` send
 //! them.
 //!
-//! Such a Host names port 80 or 443, which may be another SCL on the same machine. So it stands for this SCL only if no
-//! registered SCL has that address. That is looked up in the cluster, at most once in [`UNCLAIMED_FOR`] for each host.
+//! Such a Host implies port 80 or 443, which may belong to another SCL on the same machine. It therefore refers to this
+//! SCL only if no registered SCL has that address. A cluster lookup that finds no such SCL is cached per host for
+//! [`UNCLAIMED_FOR`].
 
 use super::Binding;
 use crate::{
@@ -19,19 +20,20 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Time for which a host counts as no other SCL's.
+/// How long to cache that no other SCL has a host.
 const UNCLAIMED_FOR: Duration = Duration::from_secs(10);
 
-/// Headers that a proxy adds. Then the client reached the proxy's port, which may well be the default one.
+/// Headers that a proxy adds. If one is present, the client connected to the proxy's port, which may be the default
+/// port.
 const OF_PROXIES: [HeaderName; 3] =
     [header::FORWARDED, HeaderName::from_static("x-forwarded-for"), HeaderName::from_static("x-real-ip")];
 
-/// Hosts in `authorities` that no other SCL has without a port, with the time of the look-up.
+/// Hosts in `authorities` that no other SCL uses without a port, with the time of the lookup.
 #[derive(Debug, Default)]
 pub(super) struct UnclaimedHosts(Mutex<HashMap<String, Instant>>);
 
 impl<H: Handler, I: Identity> Binding<H, I> {
-    /// Completes the authority of a target that lacks the port, if it stands for this SCL.
+    /// Adds the missing port to the target's authority, if the authority refers to this SCL.
     pub(super) async fn with_port(&self, target: Target, headers: &HeaderMap) -> Target {
         let Some(host) = target.authority.as_deref().filter(|authority| port(authority).is_none()) else {
             return target;
@@ -50,9 +52,8 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         }
     }
 
-    /// Returns the authority with the listener's port, if the client certainly connected to that: its Host is the very
-    /// address that the connection has here. Behind a balancer or a proxy the port without a number may be the right
-    /// one.
+    /// Returns the authority with the listener's port if the client certainly connected to it, that is, if Host equals
+    /// the connection's local address. Behind a load balancer or proxy, the default port may be correct.
     fn direct(&self, host: &str, headers: &HeaderMap) -> Option<String> {
         if !self.config.scl.authorities.is_empty() || OF_PROXIES.iter().any(|name| headers.contains_key(name))
         {
@@ -67,11 +68,11 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         is_same.then(|| format!("{host}:{}", local.port()))
     }
 
-    /// Returns the authority of this SCL that has this host, and the path of a target there. The listener's port wins
-    /// over others.
+    /// Returns this SCL's authority with the given host, and the target's local path. An authority with the listener's
+    /// port is preferred.
     fn own_address(&self, host: &str, destination: &Destination) -> Option<(String, Path)> {
         let Destination::Remote(uri) = destination else { return None };
-        // `targetID` may lead elsewhere.
+        // `targetID` may name a different host.
         let address = Uri::parse(uri).filter(|address| address.authority.eq_ignore_ascii_case(host))?;
         let scl = &self.config.scl;
         let is_own = |own: &&String| {
@@ -86,7 +87,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
 
     async fn is_unclaimed(&self, host: &str, destination: &Destination) -> bool {
         let Destination::Remote(uri) = destination else { return false };
-        // As many entries as this SCL has hosts.
+        // The cache has at most one entry per host of this SCL.
         let host = host.to_ascii_lowercase();
         if self.unclaimed_hosts.0.lock().get(&host).is_some_and(|at| at.elapsed() < UNCLAIMED_FOR) {
             return true;

@@ -1,4 +1,4 @@
-//! Third step of reading a request: the primitive with its body, or the request to pass on.
+//! Third step of reading a request: builds the primitive with its body, or the request to forward.
 
 use super::{
     Binding, refused,
@@ -25,29 +25,29 @@ use banyan_model::{
 use bytes::Bytes;
 use http::{HeaderMap, header, request::Parts};
 
-/// A request after it was read. `body` holds the body's share of the budget as long as the body may be in memory.
-#[allow(clippy::large_enum_variant, reason = "nearly all are ours")]
+/// A parsed request. `body` holds the body's share of the budget as long as the body may be in memory.
+#[allow(clippy::large_enum_variant, reason = "nearly all requests are local")]
 pub(super) enum ParsedRequest {
     /// A request for this SCL, or one for another SCL that is stored here.
     Ours { request: RequestPrimitive, body: Option<BufferedBody>, readings: Option<ReadingsPart> },
-    /// A request for another SCL that is passed on.
+    /// A request that is forwarded to another SCL.
     Elsewhere { uri: String, entity: Entity, via: Vec<String>, body: Option<BufferedBody> },
-    /// A request for another SCL whose connection is held until the answer is there.
+    /// A request for another SCL whose connection is held until the response arrives.
     Held { request: RequestPrimitive, delay: Trpdt, body: Option<BufferedBody> },
 }
 
 /// Part of a request that concerns readings.
 pub(super) enum ReadingsPart {
-    /// Readings that the client asks for, with the format of the answer.
+    /// A query for readings, with the response format.
     Selected { selection: Selection, format: codec_readings::Format },
-    /// New instances that the client wants as they arrive.
+    /// A live stream of new instances.
     Live(LiveSelection),
-    /// A batch that it sends; `None` if it is refused.
+    /// A batch that the client sends; `None` if the batch is rejected.
     New(Option<NewBatch>),
 }
 
 impl<H: Handler, I: Identity> Binding<H, I> {
-    /// Adds the body, if the method has one. `format` is that of the answer.
+    /// Adds the body, if the method has one. `format` is the response format.
     pub(super) fn with_body(
         &self,
         head: &Parts,
@@ -83,8 +83,8 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         }
     }
 
-    /// Completes the primitive for a resource of this SCL. A malformed body becomes part of it, because the tree
-    /// refuses it after authorisation.
+    /// Completes the primitive for a resource of this SCL. A malformed body is stored in the primitive, because the
+    /// tree rejects it only after authorization.
     fn local(
         &self,
         head: &Parts,
@@ -107,11 +107,11 @@ impl<H: Handler, I: Identity> Binding<H, I> {
                 readings::add_span(&mut primitive);
             }
         }
-        // The others are answered without a body.
+        // Responses to the other methods have no body.
         let is_answered_with_body =
             matches!(primitive.method, Method::Create | Method::Retrieve | Method::Update);
         if is_answered_with_body && !is_acceptable {
-            let info = "Accept: neither application/xml nor application/json";
+            let info = "Accept: must allow application/xml or application/json";
             return Err(refused(Refusal::new(StatusCode::NotAcceptable, info)));
         }
         Ok(primitive)
@@ -126,8 +126,8 @@ fn takes_readings(primitive: &RequestPrimitive, headers: &HeaderMap, octets: &By
             || readings::is_container(&primitive.target) && intake::is_value(headers, octets))
 }
 
-/// Returns the request that stores the body as a batch of readings. One that is refused becomes a malformed body, because
-/// the tree refuses it after authorisation.
+/// Returns the request that stores the body as a batch of readings. An invalid batch becomes a malformed body, because
+/// the tree rejects it only after authorization.
 fn with_batch(
     head: &Parts,
     primitive: RequestPrimitive,
@@ -152,7 +152,8 @@ fn with_batch(
     (RequestPrimitive { target, body, readings, ..primitive }, batch)
 }
 
-/// Decides whether a request for another SCL is passed on at once, or stored here because its answer may come later.
+/// Decides whether a request for another SCL is forwarded immediately, or stored here because its response may come
+/// later.
 fn remote(
     head: &Parts,
     claims: &Claims<'_>,
@@ -178,8 +179,8 @@ fn remote(
     }
 }
 
-/// Makes the primitive for a request to another SCL that may be stored here and sent later
-/// (docs/standard/procedures.md 16). Its body stays as it is.
+/// Builds the primitive for a request to another SCL that may be stored here and sent later
+/// (docs/standard/procedures.md 16). The body is not changed.
 fn stored(
     head: &Parts,
     claims: &Claims<'_>,

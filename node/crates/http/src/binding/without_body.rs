@@ -1,5 +1,4 @@
-//! Second step of reading a request: everything else that its headers and query tell, for a resource of this SCL or of
-//! another one.
+//! Second step of reading a request: the remaining headers and the query, for a local or remote resource.
 
 use super::{Binding, head::RequestHead, refused};
 use crate::{
@@ -31,12 +30,12 @@ pub(super) enum RequestWithoutBody {
     /// A request for a resource of this SCL.
     Local {
         primitive: RequestPrimitive,
-        /// False if the client does not accept the format in which a resource would be answered.
+        /// False if the client accepts none of the formats in which a resource can be returned.
         is_acceptable: bool,
     },
-    /// A RETRIEVE of readings of this SCL, with the format of the answer.
+    /// A RETRIEVE of local readings, with the response format.
     Readings { primitive: RequestPrimitive, selection: Selection, format: readings::Format },
-    /// A RETRIEVE of instances or readings of this SCL as they arrive.
+    /// A RETRIEVE that opens a live stream of local instances or readings.
     Live { primitive: RequestPrimitive, selection: LiveSelection },
     /// A request for another SCL.
     Remote(RemoteRequest),
@@ -45,7 +44,7 @@ pub(super) enum RequestWithoutBody {
 /// A request for another SCL.
 pub(super) struct RemoteRequest {
     pub(super) method: Method,
-    /// The URI of the target, or a path that begins with the id of an SCL.
+    /// The target URI, or a path that starts with an SCL id.
     pub(super) uri: String,
     pub(super) requesting_entity: Entity,
     pub(super) via: Vec<String>,
@@ -53,8 +52,8 @@ pub(super) struct RemoteRequest {
 }
 
 impl<H: Handler, I: Identity> Binding<H, I> {
-    /// Reads the remaining headers and the query. A malformed query becomes part of the primitive, because the tree
-    /// refuses it after authorisation.
+    /// Reads the remaining headers and the query. A malformed query is stored in the primitive, because the tree
+    /// rejects it only after authorization.
     pub(super) fn without_body(
         &self,
         head: &Parts,
@@ -74,7 +73,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         };
         if head.method == http::Method::HEAD && channel::polled_at(&target).is_some() {
             let mut refusal =
-                Refusal::new(StatusCode::MethodNotAllowed, "HEAD: would take a notify that nobody sees");
+                Refusal::new(StatusCode::MethodNotAllowed, "HEAD: would discard a notification; poll with GET");
             refusal.allow = vec![Method::Retrieve];
             return Err(refused(refusal));
         }
@@ -93,8 +92,8 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             ..RequestPrimitive::new(method, target, requesting_entity)
         };
         if group::leads_to_members(&primitive.target) && context.format == Format::Json {
-            // The members' answers are documents within the answer. If the request has a body, its format decides
-            // later.
+            // The members' responses are documents embedded in the response. If the request has a body, the body's
+            // format overrides this later.
             primitive.notify_media = NotifyMedia::Json;
         }
         if method == Method::Retrieve
@@ -120,18 +119,18 @@ impl<H: Handler, I: Identity> Binding<H, I> {
     }
 }
 
-/// Reads the query of a RETRIEVE of readings. One that is malformed becomes part of the primitive, as other criteria do.
+/// Parses the query of a RETRIEVE of readings. A parse error is stored in the primitive, as for other criteria.
 fn select_readings(
     head: &Parts,
     mut primitive: RequestPrimitive,
     context: &mut ResponseContext,
 ) -> Result<RequestWithoutBody, Box<ResponsePrimitive>> {
     if primitive.correlation.is_some() {
-        let info = format!("{}: not for readings", names::spelled(&names::CORRELATION_ID));
+        let info = format!("{}: not supported for readings", names::spelled(&names::CORRELATION_ID));
         return Err(refused(Refusal::new(StatusCode::BadRequest, info)));
     }
     context.prefer_json();
-    // The answer depends on the present time, too.
+    // Conditions are ignored because the response also depends on the current time.
     primitive.conditions = Conditions::default();
     let query = target::without_target_id(head.uri.query().unwrap_or_default());
     let selected = Selection::read(&query, now()).and_then(|(selection, name)| {
@@ -144,7 +143,7 @@ fn select_readings(
     Ok(RequestWithoutBody::Readings { primitive, selection, format })
 }
 
-/// Reads the query of a RETRIEVE of new instances. One that is malformed becomes part of the primitive, as other criteria do.
+/// Parses the query of a live stream. A parse error is stored in the primitive, as for other criteria.
 fn select_events(
     head: &Parts,
     mut primitive: RequestPrimitive,
@@ -161,8 +160,8 @@ fn select_events(
     RequestWithoutBody::Live { primitive, selection }
 }
 
-/// True if a path may lead to raw content or to an application's own resources. Both are answered in their own media
-/// type, whatever the client accepts of ours.
+/// True if a path may lead to raw content or to an application's own resources. Both are returned in their own media
+/// type, even if the client accepts neither XML nor JSON.
 fn may_be_content(target: &Path) -> bool {
     let segments = target.segments();
     let application = ResourceType::Application;
@@ -184,7 +183,7 @@ pub(super) fn group_request(headers: &HeaderMap) -> Result<Option<String>, Box<R
     let Some(value) = headers.get(names::GROUP_REQUEST) else { return Ok(None) };
     let text = value.to_str().ok().map(str::trim).filter(|text| !text.is_empty());
     let text = text.ok_or_else(|| {
-        let info = format!("{}: not visible ASCII", names::spelled(&names::GROUP_REQUEST));
+        let info = format!("{}: empty, or not visible ASCII", names::spelled(&names::GROUP_REQUEST));
         refused(Refusal::new(StatusCode::BadRequest, info))
     })?;
     Ok(Some(text.to_owned()))

@@ -1,9 +1,9 @@
-//! A connection to a server that may end before the header of its answer does.
+//! A connection to a server that may close it before the response header is complete.
 //!
-//! Small devices answer `HTTP/1.1 200 OK\r\n` and close the connection. Their status line says all that there is to say, but to
-//! hyper such an answer is a broken one, and a notification would be repeated until it is too old. So the end of the header that
-//! the server left out is added here. An answer that breaks off in its status line stays a broken one. One that breaks off
-//! in the lines below it is marked: it has a status, but may lack the rest of what a healthy server wanted to say.
+//! Small devices send `HTTP/1.1 200 OK\r\n` and close the connection. The status line is all that matters, but hyper
+//! treats such a response as broken, and a notification would be retried until it expires. This stream therefore adds
+//! the missing end of the header. A response that is truncated in its status line is still an error. A response that is
+//! truncated in its header fields is flagged: it has a status, but may lack fields that a healthy server meant to send.
 
 use banyan_net::Stream;
 use hyper_util::client::legacy::connect::{Connected, Connection};
@@ -18,10 +18,10 @@ use std::{
 };
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// Octets of a status line that are kept: `HTTP/1.1 1`.
+/// Length of the status line prefix that is stored: `HTTP/1.1 1`.
 const KEPT: usize = 10;
 
-/// Says of the answers of a connection, in whose extensions it is, that the header of the last one broke off.
+/// Response extension that reports whether the header of the connection's last response was truncated.
 #[derive(Clone, Debug, Default)]
 pub(super) struct BrokenHeader(Arc<AtomicBool>);
 
@@ -31,21 +31,21 @@ impl BrokenHeader {
     }
 }
 
-/// The connection. Requests follow each other in it: the next one is written after the answer to the one before.
+/// A client connection without pipelining: each request is written after the previous response.
 pub(super) struct AnswerStream {
     stream: Box<dyn Stream>,
     position: Position,
     broken_header: BrokenHeader,
 }
 
-/// Position in an answer up to which it was read.
+/// Current read position in a response.
 #[derive(Debug, PartialEq, Eq)]
 enum Position {
-    /// In the status line, which begins with these octets.
+    /// In the status line, which starts with these bytes.
     StatusLine(Vec<u8>),
-    /// In the lines below it.
+    /// In the header fields.
     Fields { is_line_empty: bool, is_interim: bool, has_some: bool },
-    /// Behind the header, or in something that is none.
+    /// After the header, or in data that is not an HTTP response.
     Body,
 }
 
@@ -70,7 +70,7 @@ impl Position {
                 }
                 (Position::StatusLine(line), octet) if line.len() < KEPT => line.push(*octet),
                 (Position::StatusLine(_), _) | (Position::Fields { .. }, b'\r') => {}
-                // The answer itself follows a status of 1xx.
+                // The final response follows a 1xx status.
                 (Position::Fields { is_line_empty: true, is_interim, .. }, b'\n') => {
                     *self = if *is_interim { Position::START } else { Position::Body };
                 }
@@ -88,8 +88,8 @@ impl AnswerStream {
     }
 }
 
-/// Returns true if the server has ended the connection, properly or not: a device that closes it without having read the whole
-/// request resets it, and many leave out the farewell of TLS.
+/// Returns true if the server has closed the connection, cleanly or not. A device that closes without reading the whole
+/// request resets the connection, and many devices omit the TLS close_notify.
 fn is_end(read: &io::Result<()>, octets: usize) -> bool {
     match read {
         Ok(()) => octets == 0,
@@ -111,7 +111,7 @@ impl AsyncRead for AnswerStream {
             && is_end(&read, octets)
         {
             this.broken_header.0.store(has_some, Ordering::Release);
-            // Where a line broke off, the next call adds the second one.
+            // If a line was truncated, this newline ends it and the next call adds the empty line.
             into.put_slice(b"\n");
             this.position.read(b"\n");
             return Poll::Ready(Ok(()));
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn each_answer_of_a_connection_has_a_header() {
+    async fn the_header_of_each_response_on_a_connection_is_tracked() {
         let (here, mut there) = tokio::io::duplex(64);
         let mut stream = AnswerStream::new(Box::new(here));
         let mut octets = [0; 64];

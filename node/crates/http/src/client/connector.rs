@@ -1,4 +1,4 @@
-//! Connects by TCP or TLS to the host of a URI, if its address may be called.
+//! Connects over TCP or TLS to the host of a URI, if its address is allowed.
 
 use super::{Reach, Uplink, answer_stream::AnswerStream};
 use banyan_net::Stream;
@@ -25,13 +25,13 @@ use tokio_rustls::TlsConnector;
 /// Failure to connect.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ConnectError {
-    #[error("{host} does not resolve")]
+    #[error("failed to resolve {host}")]
     Resolve {
         host: String,
         #[source]
         source: io::Error,
     },
-    #[error("{host} has no address that may be reached from here")]
+    #[error("{host} has no address that is allowed for outgoing requests")]
     OutOfReach { host: String },
     #[error("failed to connect to {address}")]
     Connect {
@@ -39,23 +39,23 @@ pub(super) enum ConnectError {
         #[source]
         source: io::Error,
     },
-    #[error("no connection within {waited:?}")]
+    #[error("connection attempt timed out after {waited:?}")]
     Timeout { waited: Duration },
     #[error("no trusted roots are configured for https")]
     NoTls,
-    #[error("{host} is no name for TLS")]
+    #[error("{host} is not a valid TLS server name")]
     Name {
         host: String,
         #[source]
         source: InvalidDnsNameError,
     },
-    #[error("TLS with {host} failed")]
+    #[error("TLS handshake with {host} failed")]
     Tls {
         host: String,
         #[source]
         source: io::Error,
     },
-    #[error("the uplink failed")]
+    #[error("failed to connect through the uplink")]
     Uplink(#[source] io::Error),
 }
 
@@ -105,25 +105,25 @@ impl Connector {
             _ => return None,
         };
         if uri.authority()?.as_str().contains('@') {
-            return Some("names a user, and credentials are never sent");
+            return Some("must not contain a user name, because credentials are never sent");
         }
         if self.uplink(uri).is_some() {
             return None;
         }
         if secure && self.tls.is_none() {
-            return Some("is https, and this SCL is not set up to check certificates of others");
+            return Some("uses https, but this SCL has no trusted roots to verify server certificates");
         }
         let address: IpAddr = host(uri).parse().ok()?;
         let port = uri.port_u16().unwrap_or(if secure { 443 } else { 80 });
         (!self.may_call(SocketAddr::new(address, port)))
-            .then_some("is an address that this SCL does not call")
+            .then_some("is an address that this SCL is not allowed to connect to")
     }
 
     pub(super) fn may_call(&self, address: SocketAddr) -> bool {
         self.reach.covers(address.ip()) && !self.is_own(address, None)
     }
 
-    /// Returns the addresses of a URI's host that may be called; at least one.
+    /// Returns the allowed addresses of a URI's host; at least one.
     pub(super) async fn addresses(
         &self,
         uri: &Uri,
@@ -162,18 +162,18 @@ impl Connector {
         let mut names_own_listener = false;
         for address in self.addresses(uri, default_port).await? {
             match TcpStream::connect(address).await {
-                // Close it before anything is sent.
+                // Drop the connection before anything is sent.
                 Ok(stream) if self.is_own(address, stream.local_addr().ok()) => names_own_listener = true,
                 Ok(stream) => {
                     if let Err(failure) = stream.set_nodelay(true) {
-                        tracing::debug!(%failure, "TCP_NODELAY could not be set");
+                        tracing::debug!(%failure, "failed to set TCP_NODELAY");
                     }
                     return Ok(stream);
                 }
                 Err(source) => failed = Some(ConnectError::Connect { address, source }),
             }
         }
-        // That the host is this process is the cause, even if nothing listens at another of its addresses.
+        // If the host is this process, report that as the cause, even if connecting to another of its addresses failed.
         let failed = failed.filter(|_| !names_own_listener);
         Err(failed.unwrap_or_else(|| ConnectError::OutOfReach { host: host(uri).to_owned() }))
     }
@@ -185,7 +185,7 @@ fn host(uri: &Uri) -> &str {
 }
 
 impl Connector {
-    /// True if the address is a listener of this process that must not be called. A connection from this machine to
+    /// True if the address is a listener of this process that must not be contacted. A connection from this machine to
     /// itself has the same address at both ends.
     fn is_own(&self, address: SocketAddr, local: Option<SocketAddr>) -> bool {
         let called = address.ip().to_canonical();
@@ -197,8 +197,7 @@ impl Connector {
     }
 }
 
-/// Addresses beside the link-local ones at which clouds give their machines credentials: Amazon's and Google's over IPv6,
-/// and Alibaba's.
+/// Cloud metadata addresses that are not link-local: Amazon's and Google's over IPv6, and Alibaba's.
 const METADATA: [IpAddr; 3] = [
     IpAddr::V6(Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x254)),
     IpAddr::V6(Ipv6Addr::new(0xfd20, 0xce, 0, 0, 0, 0, 0, 0x254)),
@@ -207,7 +206,7 @@ const METADATA: [IpAddr; 3] = [
 
 impl Reach {
     fn covers(self, address: IpAddr) -> bool {
-        // ::ffff:127.0.0.1 stands for 127.0.0.1.
+        // ::ffff:127.0.0.1 is the same as 127.0.0.1.
         let address = address.to_canonical();
         let link_local = match address {
             IpAddr::V4(v4) => v4.is_link_local(),
@@ -220,7 +219,7 @@ impl Reach {
         } && !address.is_multicast()
             && !has_credentials;
         let private = match address {
-            // 100.64.0.0/10 is the shared range of carriers.
+            // 100.64.0.0/10 is the carrier-grade NAT range.
             IpAddr::V4(v4) => v4.is_private() || (v4.octets()[0] == 100 && v4.octets()[1] & 0xC0 == 64),
             IpAddr::V6(v6) => v6.is_unique_local(),
         };
@@ -258,7 +257,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_will_never_be_called_is_known_beforehand() {
+    fn disallowed_uris_are_detected_without_resolving_names() {
         let routable = Connector::new(None, Reach::Routable, Vec::new(), None, Duration::ZERO);
         let own = vec!["127.0.0.1:9090".parse().unwrap()];
         let any = Connector::new(None, Reach::Any, own, None, Duration::ZERO);
@@ -280,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn reach_goes_by_the_address() {
+    fn reach_depends_on_the_address_range() {
         for (address, routable, public) in [
             ("127.0.0.1", false, false),
             ("::1", false, false),

@@ -1,7 +1,7 @@
 //! Requests to a peer that has several addresses.
 //!
-//! A request moves on to the next address only if it was certainly not sent, because no connection could be established. Any
-//! other failure ends the request, and makes the next request start with another address.
+//! A request fails over to the next address only if it was certainly not sent, because no connection could be
+//! established. Any other failure fails the request, and makes the next request start with another address.
 
 use super::{Client, SendError};
 use bytes::Bytes;
@@ -12,13 +12,14 @@ use std::{cmp::Reverse, num::NonZeroUsize, time::Duration};
 use tokio::time::Instant;
 
 /// Number of addresses whose last outcome is remembered. Peers with a single address need no entry.
-const ADDRESSES_MAX: NonZeroUsize = NonZeroUsize::new(100_000).expect("it is not 0");
+const ADDRESSES_MAX: NonZeroUsize = NonZeroUsize::new(100_000).expect("the constant is not zero");
 
 /// The last outcome at each origin.
 #[derive(Debug)]
 pub(super) struct AddressHistory(Mutex<LruCache<String, Outcome>>);
 
-/// The smallest is tried first: the address that worked last, and among those that failed, the one that failed longest ago.
+/// Sorted in the order of attempts: the most recently successful address first, and among failed addresses the least
+/// recently failed.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Outcome {
     Worked(Reverse<Instant>),
@@ -27,7 +28,8 @@ enum Outcome {
 }
 
 impl Client {
-    /// Like [`Client::send`], with other URIs of the same resource. They have no query, and get that of the request.
+    /// Like [`Client::send`], with alternative URIs of the same resource. They must have no query; the request's query
+    /// is appended.
     ///
     /// # Errors
     /// The failure of the last attempt.

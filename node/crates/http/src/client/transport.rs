@@ -5,7 +5,8 @@ use futures_util::future::BoxFuture;
 use http::{Request, Response};
 use std::{fmt, net::SocketAddr};
 
-/// Sends HTTP requests by another protocol. The client resolves the host, applies its reach and enforces the timeout.
+/// Sends HTTP requests over another protocol. The client resolves the host, applies its address restrictions and
+/// enforces the timeout.
 pub trait Transport: fmt::Debug + Send + Sync + 'static {
     /// Returns the URI scheme that this transport handles.
     fn scheme(&self) -> &'static str;

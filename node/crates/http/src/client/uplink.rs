@@ -1,4 +1,4 @@
-//! Separate way to some authorities: the connection of a GSCL to its NSCL over mId (TS 102 690 clause 8).
+//! Dedicated connection for some authorities: the connection from a GSCL to its NSCL over mId (TS 102 690 clause 8).
 
 use banyan_net::Stream;
 use std::{fmt, io, pin::Pin, time::Duration};
@@ -15,7 +15,7 @@ pub trait Uplink: fmt::Debug + Send + Sync + 'static {
     /// True if requests for this `host[:port]` and scheme use the uplink.
     fn covers(&self, scheme: &str, authority: &str) -> bool;
 
-    /// Sets up a channel. The client limits the time; dropping the future aborts the attempt.
+    /// Establishes a connection. The client enforces the timeout; dropping the future aborts the attempt.
     ///
     /// # Errors
     /// None of the configured addresses could be reached.

@@ -1,60 +1,62 @@
 //! Finds the boundaries of requests on an HTTP/1 connection, more strictly than hyper does.
 //!
-//! hyper accepts what RFC 9112 lets a recipient repair: a Content-Length beside Transfer-Encoding, a repeated
-//! Content-Length, lines that end with a bare LF. A proxy between the client and this server may repair it differently,
-//! and then one client's body becomes another's request. The scanner refuses everything ambiguous, octet by octet and
-//! before hyper has seen the end of the head. It stores no more of a head than one short value.
+//! hyper accepts what RFC 9112 lets a recipient repair: Content-Length together with Transfer-Encoding, a repeated
+//! Content-Length, lines that end with a bare LF. A proxy between the client and this server may repair these
+//! differently, which allows request smuggling: one client's body becomes another's request. The scanner rejects
+//! everything ambiguous, byte by byte and before hyper has seen the end of the head. It stores at most one short value
+//! of a head.
 //!
-//! One repair is allowed, because the sketches of whole courses need it: an empty line that ends a header may be a bare
-//! LF (`\r\n\n`). A proxy that does not end the header there sees a longer request than this server. So such a request is
-//! the last of its connection: whatever follows it is never read as another client's request, and the answer says that
-//! the connection closes. This server then sees a beginning of the header that the proxy has checked, never a line that
-//! the proxy has not seen as one; that is why a bare LF after any other line is refused.
+//! One repair is allowed, because device sketches that are widely used in courses need it: the empty line that ends a
+//! header may be a bare LF (`\r\n\n`). A proxy that does not end the header there sees a longer request than this
+//! server. Such a request is therefore the last on its connection: the following bytes are never read as another
+//! client's request, and the response announces that the connection closes. This server then sees a prefix of the
+//! header that the proxy has checked, never a line that the proxy has not seen as a line. That is why a bare LF after
+//! any other line is rejected.
 //!
-//! Invariants: the verdict depends on the octets alone, not on how they were split into reads; accepted requests have
-//! one framing, the same as hyper's. hyper limits the length of lines and heads.
-//! Standard: RFC 9112 2.2, 5, 6 and 7.1. HTTP/2 is recognised by its preface and passes.
+//! Invariants: the verdict depends only on the bytes, not on how they were split into reads; accepted requests have
+//! exactly one framing, the same as hyper's. hyper limits the length of lines and heads.
+//! Standard: RFC 9112 2.2, 5, 6 and 7.1. HTTP/2 is recognized by its preface and passed through.
 
 /// An ambiguity in a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub(super) enum Fault {
-    #[error("request line: not method SP target SP HTTP/1.x")]
+    #[error("request line: expected method SP target SP HTTP/1.x")]
     RequestLine,
     #[error("header: a line does not end with CR LF (nc -C sends both)")]
     LineEnd,
-    #[error("header: folded over lines")]
+    #[error("header: line folding is not supported")]
     Fold,
-    #[error("header: its name is no token followed by a colon")]
+    #[error("header: invalid name; expected a token followed by a colon")]
     Name,
-    #[error("header: control characters")]
+    #[error("header: the value contains control characters")]
     Control,
-    #[error("Content-Length: no number")]
+    #[error("Content-Length: not a valid number")]
     Length,
     #[error("Content-Length: given twice")]
     LengthTwice,
-    #[error("Content-Length: beside Transfer-Encoding")]
+    #[error("Content-Length: not allowed together with Transfer-Encoding")]
     LengthAndCoding,
-    #[error("Transfer-Encoding: not chunked alone, once, with HTTP/1.1")]
+    #[error("Transfer-Encoding: only a single chunked coding is supported, and only with HTTP/1.1")]
     Coding,
-    #[error("chunk: no size")]
+    #[error("chunk: invalid size line")]
     ChunkSize,
-    #[error("chunk: longer or shorter than its size")]
+    #[error("chunk: the data does not match the declared size")]
     ChunkEnd,
-    #[error("trailer: says how long the body is")]
+    #[error("trailer: must not contain Content-Length or Transfer-Encoding")]
     Trailer,
-    /// No fault of the requests before it: the connection ends after their answers.
-    #[error("octets after the last request")]
+    /// Not a fault of the preceding requests: the connection closes after their responses.
+    #[error("unexpected data after the last request")]
     AfterLast,
 }
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const VERSION: &[u8] = b"HTTP/1.";
-/// Limit for the line that begins a chunk; its extensions are not used.
+/// Maximum length of a chunk size line. Chunk extensions are ignored.
 const CHUNK_LINE_MAX: u16 = 256;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum ScanState {
-    /// The number of octets that match HTTP/2's preface; nothing else was read yet.
+    /// The number of bytes that match the HTTP/2 preface; nothing else has been read yet.
     Preface(u8),
     /// HTTP/2.
     Opaque,
@@ -91,7 +93,7 @@ enum Field {
     Coding,
 }
 
-/// The first octets of a name or value; longer ones match nothing that the scanner looks for.
+/// The first bytes of a name or value. Longer texts match nothing that the scanner looks for.
 #[derive(Clone, Copy, Debug)]
 struct TextPrefix {
     octets: [u8; 24],
@@ -101,7 +103,7 @@ struct TextPrefix {
 impl TextPrefix {
     const EMPTY: TextPrefix = TextPrefix { octets: [0; 24], length: 0 };
 
-    /// Returns false if the octet does not fit.
+    /// Returns false if the byte does not fit.
     fn push(&mut self, octet: u8) -> bool {
         let at = usize::from(self.length);
         let fits = at < self.octets.len();
@@ -159,7 +161,7 @@ impl Scanner {
         self.heads
     }
 
-    /// True if a head has begun and not ended.
+    /// True if a head has started and is not yet complete.
     pub(super) fn in_head(&self) -> bool {
         match self.at {
             ScanState::Preface(seen) => seen > 0,
@@ -195,17 +197,17 @@ impl Scanner {
         if self.is_last { ScanState::Over } else { ScanState::Between }
     }
 
-    /// Returns octets that make hyper refuse the connection in the scanner's current state.
+    /// Returns bytes that make hyper reject the connection in the scanner's current state.
     pub(super) fn poison(&self) -> &'static [u8] {
         match self.at {
-            // Any other octet would be part of the extension.
+            // Any other byte would be part of the extension.
             ScanState::Extension => b"\n",
-            // With an end, since hyper parses a head only when it is complete.
+            // Includes the end of the head, since hyper parses a head only when it is complete.
             _ => b"\0\r\n\r\n",
         }
     }
 
-    /// Scans octets. `Err` has the position of the first octet that must not be passed on, and the reason.
+    /// Scans bytes. `Err` contains the position of the first byte that must be withheld, and the reason.
     pub(super) fn feed(&mut self, octets: &[u8]) -> Result<(), (usize, Fault)> {
         let mut next = 0;
         while next < octets.len() {
@@ -261,7 +263,7 @@ impl Scanner {
             }
             return Ok(());
         }
-        // The connection is HTTP/1 after all: scan the octets again that looked like the preface.
+        // The connection is HTTP/1 after all: rescan the bytes that looked like the preface.
         self.at = ScanState::Between;
         PREFACE[..seen].iter().chain([&octet]).try_for_each(|&octet| self.step(octet))
     }
@@ -269,7 +271,7 @@ impl Scanner {
     fn step(&mut self, octet: u8) -> Result<(), Fault> {
         self.at = match (self.at, octet) {
             (ScanState::Over, _) => return Err(Fault::AfterLast),
-            // `echo` ends a body so, and nothing that follows is ambiguous if nothing is read.
+            // `echo` appends a newline to a body. Nothing after it is read, so nothing is ambiguous.
             (ScanState::Between, b'\n') if self.heads > 0 => return Err(Fault::AfterLast),
             (ScanState::Between, b'\r') => ScanState::EmptyLine,
             (ScanState::EmptyLine, b'\n') => ScanState::RequestLine,
@@ -359,7 +361,7 @@ impl Scanner {
                 ScanState::SizeStart
             }
             (ScanState::DataEnd | ScanState::DataLineEnd, _) => return Err(Fault::ChunkEnd),
-            // These states are handled in larger steps, or refused above.
+            // These states are handled in larger steps, or rejected above.
             (
                 ScanState::Body(_)
                 | ScanState::Data(_)
@@ -443,7 +445,7 @@ impl Scanner {
     }
 }
 
-/// Returns how many of the `left` octets are available, and how many are left after them.
+/// Returns how many of the `left` bytes are available, and how many remain after them.
 fn take(left: u64, available: usize) -> (usize, u64) {
     let count = usize::try_from(left).unwrap_or(usize::MAX).min(available);
     (count, left - count as u64)
@@ -457,7 +459,7 @@ fn is_token(octet: u8) -> bool {
     octet.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&octet)
 }
 
-/// Accepts non-ASCII octets, which hyper judges and which do not affect the framing. A fragment is not allowed (RFC
+/// Accepts non-ASCII bytes, which hyper validates and which do not affect the framing. A fragment is not allowed (RFC
 /// 9112 3.2); hyper drops it, but a proxy may not.
 fn is_target(octet: u8) -> bool {
     octet > b' ' && octet != 0x7f && octet != b'#'

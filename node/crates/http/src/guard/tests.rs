@@ -35,7 +35,7 @@ fn check(input: &str, expected: Result<u64, Fault>) {
 }
 
 #[test]
-fn what_has_one_reading_passes() {
+fn unambiguous_requests_pass() {
     for (heads, input) in [
         (0, ""),
         (0, "GET / HTTP/1.1\r\nHost"),
@@ -59,7 +59,7 @@ fn what_has_one_reading_passes() {
 }
 
 #[test]
-fn what_has_two_readings_is_refused() {
+fn ambiguous_requests_are_rejected() {
     let head = |lines: &str| format!("POST / HTTP/1.1\r\n{lines}\r\n\r\n");
     for (lines, fault) in [
         ("Content-Length: 5\r\nTransfer-Encoding: chunked", Fault::LengthAndCoding),
@@ -130,7 +130,7 @@ fn what_has_two_readings_is_refused() {
     }
 }
 
-/// Returns the requests that hyper reads behind the guard, and everything it answers.
+/// Returns the requests that hyper reads behind the guard, and all of its output.
 async fn hyper(pieces: &[&[u8]]) -> (Vec<(String, Option<Vec<u8>>)>, Vec<u8>) {
     let (mut ours, theirs) = tokio::io::duplex(1 << 20);
     let seen = Arc::new(std::sync::Mutex::new(Vec::new()));
@@ -181,7 +181,7 @@ fn run<T>(future: impl Future<Output = T>) -> T {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(future)
 }
 
-/// Splits octets into pieces of varying size.
+/// Splits bytes into pieces of varying size.
 fn split<'a>(octets: &'a [u8], sizes: &[usize]) -> Vec<&'a [u8]> {
     let mut rest = octets;
     let mut pieces = Vec::new();
@@ -259,7 +259,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 256, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn sound_requests_reach_hyper_as_they_are(requests in prop::collection::vec(request(), 1..5), sizes in sizes()) {
+    fn valid_requests_reach_hyper_unchanged(requests in prop::collection::vec(request(), 1..5), sizes in sizes()) {
         // hyper stops reading after a CONNECT.
         prop_assume!(requests.iter().all(|(_, line, _)| !line.starts_with("CONNECT ")));
         let octets: Vec<u8> = requests.iter().flat_map(|(octets, ..)| octets.clone()).collect();
@@ -269,7 +269,7 @@ proptest! {
     }
 
     #[test]
-    fn the_verdict_depends_on_the_octets_alone(
+    fn the_verdict_depends_only_on_the_bytes(
         requests in prop::collection::vec(request(), 1..4),
         shreds in prop::collection::vec((any::<prop::sample::Index>(), shred()), 0..3),
         sizes in sizes(),
@@ -290,13 +290,13 @@ proptest! {
         prop_assume!(!octets.starts_with(b"PRI * HTTP/2.0\r\n\r\nSM"));
         let (lines, fault) = request_lines(&octets);
         let (seen, answer) = run(hyper(&split(&octets, &sizes)));
-        // hyper may see fewer, since it is stricter in places, and may report requests without reading their body.
+        // hyper may see fewer, since it is sometimes stricter, and may report requests without reading their body.
         prop_assert!(seen.len() <= lines.len(), "{seen:?} of {lines:?}, {fault:?}");
         for ((line, _), expected) in seen.iter().zip(&lines) {
             prop_assert_eq!(line, expected);
         }
         let answer = String::from_utf8_lossy(&answer);
-        // The connection ends after a request of HTTP/1.0 and after an incomplete body.
+        // The connection closes after an HTTP/1.0 request and after an incomplete body.
         let goes_on = !answer.contains("HTTP/1.0 200") && seen.iter().all(|(_, body)| body.is_some());
         if fault.is_some_and(|fault| fault != Fault::AfterLast) && seen.len() == lines.len() && goes_on {
             prop_assert!(answer.contains("HTTP/1.1 400") || answer.contains("HTTP/1.1 505"), "{fault:?}: {answer}");
@@ -355,7 +355,7 @@ fn request_lines(octets: &[u8]) -> (Vec<String>, Option<Fault>) {
 }
 
 #[tokio::test]
-async fn a_connection_without_a_request_ends() {
+async fn a_connection_without_a_request_times_out() {
     let limits = SlowPeerLimits { header_timeout: Duration::from_millis(50), ..PACE };
     let (_ours, theirs) = tokio::io::duplex(1_000);
     let mut guard = Guard::new(theirs, limits, (), Arc::new(Activity::new(None)));
@@ -364,20 +364,20 @@ async fn a_connection_without_a_request_ends() {
 }
 
 #[tokio::test]
-async fn a_connection_that_proved_itself_may_be_idle() {
+async fn a_connection_may_be_idle_after_its_first_request() {
     let limits = SlowPeerLimits { header_timeout: Duration::from_millis(50), ..PACE };
     let (mut ours, theirs) = tokio::io::duplex(1_000);
     let half_open = Arc::new(());
     let mut guard = Guard::new(theirs, limits, Arc::clone(&half_open), Arc::new(Activity::new(None)));
     ours.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
     guard.read_exact(&mut [0; 18]).await.unwrap();
-    assert_eq!(Arc::strong_count(&half_open), 1, "it counts as half-open still");
+    assert_eq!(Arc::strong_count(&half_open), 1, "the connection still counts as half-open");
     let idle = tokio::time::timeout(Duration::from_millis(500), guard.read_u8()).await;
-    assert!(idle.is_err(), "given up while idle");
+    assert!(idle.is_err(), "the idle connection was closed");
 }
 
 #[tokio::test]
-async fn an_answer_must_be_read_at_a_rate() {
+async fn a_response_must_be_read_at_the_minimum_rate() {
     let limits = SlowPeerLimits { answer_grace: Duration::from_millis(200), answer_rate_min: 1_000, ..PACE };
     let (mut ours, theirs) = tokio::io::duplex(100);
     let mut guard = Guard::new(theirs, limits, (), Arc::new(Activity::new(None)));

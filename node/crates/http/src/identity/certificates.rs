@@ -1,8 +1,8 @@
 //! Maps client certificates on mIa to entities.
 //!
-//! The operator's list takes precedence; otherwise a URI in subjectAltName can name an application of this SCL. The
-//! certificate of another role (node, edge, device of mId) is always refused here. A certificate that names no entity
-//! proves nothing, so the request needs another credential.
+//! The operator's list takes precedence; otherwise a URI in subjectAltName can name an application of this SCL. A
+//! certificate for another role (node, edge, mId device) is always rejected here. A certificate that names no entity
+//! does not authenticate the client, so the request needs another credential.
 
 use super::{
     CredentialError,
@@ -72,11 +72,11 @@ impl Certificates {
 
     /// Returns the entity of a certificate; `None` if it names none.
     pub(super) fn entity(&self, scl: &Scl, leaf: &CertificateDer<'_>) -> Result<Option<Entity>, Refusal> {
-        let unreadable = |_| forbidden("certificate: cannot be read");
+        let unreadable = |_| forbidden("certificate: failed to parse the client certificate");
         let uris = certificate::uris(leaf).map_err(unreadable)?;
         let names = certificate::dns_names(leaf).map_err(unreadable)?;
         if names.iter().any(|name| self.other_roles.contains(name)) || uris.iter().any(|uri| is_device(uri)) {
-            return Err(forbidden("certificate: of a node, an edge or a device, which is no application"));
+            return Err(forbidden("certificate: belongs to a node, an edge or a device, not to an application"));
         }
         let listed = match self.by_digest.get(&certificate::sha256(leaf)) {
             Some(entity) => Some(entity),

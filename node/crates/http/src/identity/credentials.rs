@@ -29,7 +29,7 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// Credential that proves an entity's identity.
+/// Credential that authenticates an entity.
 #[derive(Clone, Debug)]
 pub enum Credential {
     /// HTTP Basic.
@@ -38,26 +38,26 @@ pub enum Credential {
         user: String,
         /// The password.
         password: Secret,
-        /// Its entity: a URI or a local path.
+        /// The user's entity: a URI or a local path.
         entity: String,
     },
     /// `Authorization: Bearer`.
     Bearer {
         /// The token.
         token: Secret,
-        /// Its entity.
+        /// The token's entity.
         entity: String,
     },
     /// A client certificate, signed by a root of the listener.
     Certificate {
         /// SHA-256 of the certificate in hexadecimal digits, or the commonName of its subject.
         subject: String,
-        /// Its entity.
+        /// The certificate's entity.
         entity: String,
     },
 }
 
-/// Fault in a list of credentials.
+/// Error in a list of credentials.
 #[derive(Debug, thiserror::Error)]
 #[allow(missing_docs)]
 pub enum CredentialError {
@@ -88,7 +88,7 @@ pub struct Credentials {
 }
 
 impl Credentials {
-    /// Creates the check for a list; positions in errors count from 1.
+    /// Creates an authenticator for a list. Positions in errors start at 1.
     pub fn new(scl: Scl, list: Vec<Credential>) -> Result<Credentials, CredentialError> {
         let none = Credentials {
             scl,
@@ -122,7 +122,7 @@ impl Credentials {
         Credentials { plaintext, ..self }
     }
 
-    /// Refuses certificates with these DNS names.
+    /// Rejects certificates with these DNS names.
     #[must_use]
     pub fn without(mut self, names: &[&str]) -> Credentials {
         self.certificates.other_roles = names.iter().map(|name| name.to_ascii_lowercase()).collect();
@@ -231,7 +231,7 @@ impl Credentials {
         let Some(authorization) = authorization(claims)? else { return Ok(Proof::Nothing) };
         if !peer.secure && !self.plaintext {
             let info =
-                "Authorization: not taken over a connection without TLS; whatever was sent is to be changed";
+                "Authorization: not accepted without TLS; change the password or token, since it was sent unencrypted";
             return Err(Refusal::new(StatusCode::Forbidden, info));
         }
         let proof = match &authorization {
@@ -243,14 +243,14 @@ impl Credentials {
     }
 }
 
-/// Returns the proved entity if the certificate and `From` agree with it.
+/// Returns the authenticated entity if the certificate and `From` agree with it.
 fn agreed(proved: Entity, certified: Option<&Entity>, from: Option<&Entity>) -> Result<Entity, Refusal> {
     let forbidden = |info| Err(Refusal::new(StatusCode::Forbidden, info));
     if certified.is_some_and(|certified| *certified != proved) {
-        return forbidden("Authorization: speaks for another entity than the certificate");
+        return forbidden("Authorization: belongs to a different entity than the client certificate");
     }
     if from.is_some_and(|from| *from != proved) {
-        return forbidden("From: the credential speaks for another entity");
+        return forbidden("From: the credential belongs to a different entity");
     }
     Ok(proved)
 }
@@ -267,14 +267,14 @@ impl Identity for Credentials {
                 return Ok(Identification::Token(TokenClaim { digest, certified, from }));
             }
             (Proof::Entity(entity), _) | (Proof::Nothing, Some(entity)) => entity.clone(),
-            // A `From` header alone proves nothing.
+            // A `From` header alone does not authenticate the client.
             (Proof::Nothing, None) if from.is_some() => return Err(no_proof()),
             (Proof::Nothing, None) if !peer.certificates.is_empty() => {
-                let info = "certificate: names no application";
+                let info = "certificate: does not name an application";
                 return Err(Refusal::new(StatusCode::PermissionDenied, info));
             }
             (Proof::Nothing, None) => {
-                return Err(missing("requestingEntity: no Authorization header names one"));
+                return Err(missing("requestingEntity: missing; send an Authorization header"));
             }
         };
         agreed(proved, certified.as_ref(), from.as_ref()).map(Identification::Known)

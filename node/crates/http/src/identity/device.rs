@@ -1,25 +1,26 @@
-//! Passwords of managed devices, made from their root keys (decision 55).
+//! Passwords of managed devices, derived from their root keys (decision 55).
 
 use aws_lc_rs::hmac;
 use data_encoding::HEXLOWER;
 use zeroize::Zeroizing;
 
-/// Octets of a password: each is two characters.
+/// Length of a password in bytes, before hex encoding.
 const OCTETS: usize = 16;
 
-/// Returns the password by which the owner of a root key logs in as a managed device. It does not tell the key.
+/// Returns the password with which the owner of a root key authenticates as a managed device. The password does not
+/// reveal the key.
 pub fn device_password(root_key: &[u8]) -> String {
     HEXLOWER.encode(&device_key(root_key))
 }
 
-/// Returns the octets that the password spells, which are its pre-shared key for DTLS.
+/// Returns the password as raw bytes, which are the device's pre-shared key for DTLS.
 pub fn device_key(root_key: &[u8]) -> Zeroizing<Vec<u8>> {
     let key = hmac::Key::new(hmac::HMAC_SHA256, root_key);
     let tag = hmac::sign(&key, b"device management");
     Zeroizing::new(tag.as_ref()[..OCTETS].to_vec())
 }
 
-/// Returns the alias of a node that proves itself by a certificate with this commonName.
+/// Returns the alias of an M2M node that authenticates with a certificate with this commonName.
 pub fn certificate_alias(common_name: &str) -> String {
     format!("certificate {common_name}")
 }

@@ -1,4 +1,4 @@
-//! Open mode, for `dev` and closed test networks: every client is taken to be whoever it claims to be.
+//! Open mode, for `dev` and closed test networks: the identity that a client claims is accepted without authentication.
 
 use super::{
     Authorization, Claims, Identification, Identity, authorization, claimed_entity, decode_user, missing,
@@ -9,7 +9,7 @@ use banyan_net::Peer;
 /// Accepts the entity in `From` (V2), else the user part of HTTP Basic (V1).
 #[derive(Clone, Debug)]
 pub struct OpenMode {
-    /// Names of this SCL; the entity of its own sclBase may do everything.
+    /// Names of this SCL. The entity of its own sclBase has all permissions.
     pub scl: Scl,
 }
 
@@ -22,7 +22,7 @@ impl Identity for OpenMode {
             Some(Authorization::Basic { user, .. }) if !user.is_empty() => {
                 Ok(Identification::Known(self.scl.entity(&decode_user(&user)?)))
             }
-            _ => Err(missing("requestingEntity: neither From nor HTTP Basic names one")),
+            _ => Err(missing("requestingEntity: missing; send a From header or an HTTP Basic user name")),
         }
     }
 }

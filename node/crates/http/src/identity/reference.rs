@@ -10,7 +10,7 @@ use tokio::{sync::watch, time::sleep};
 /// Longest sleep before the wall clock, which may be adjusted, is read again.
 const CLOCK_CHECK: Duration = Duration::from_secs(600);
 
-/// Truncated SHA-256 of a listed credential and its entity. It is the same at every edge with that entry.
+/// Truncated SHA-256 of a listed credential and its entity. All edges with that entry compute the same value.
 pub(super) type Fingerprint = [u8; 16];
 
 /// Names the credentials of a request without their secrets, so that any edge can check later whether they are still
@@ -64,7 +64,7 @@ impl fmt::Display for CredentialRef {
     }
 }
 
-/// Reports when a credential stops being valid. An idle watch costs no requests. The default never ends.
+/// Reports when a credential becomes invalid. An idle watch sends no requests. The default watch never fires.
 #[derive(Clone, Default)]
 pub struct CredentialWatch(Option<Arc<Watched>>);
 
@@ -135,7 +135,7 @@ async fn until<T>(receiver: Option<&watch::Receiver<T>>, condition: impl FnMut(&
     }
 }
 
-/// Returns the fingerprint of an entry. `kind` keeps users, tokens and certificates apart.
+/// Returns the fingerprint of an entry. `kind` distinguishes users, tokens and certificates.
 pub(super) fn fingerprint(kind: &str, name: &[u8], secret: &str, entity: &Entity) -> Fingerprint {
     let mut input = Vec::new();
     for field in [kind.as_bytes(), name, secret.as_bytes(), entity.0.as_bytes()] {

@@ -1,5 +1,5 @@
-//! Entities on mId: the channel has proved an SCL, which may act as itself and as the applications registered below it,
-//! but as no other entity (docs/standard/security.md 5).
+//! Entities on mId. The channel has authenticated an SCL, which may act as itself and as the applications registered
+//! below it, but as no other entity (docs/standard/security.md 5).
 //!
 //! | `From` | entity |
 //! | --- | --- |
@@ -19,10 +19,10 @@ use banyan_net::Peer;
 
 /// Provides the SCL at the other end of a channel and its registration.
 pub trait SclRegistry: Send + Sync + 'static {
-    /// Returns the sclId that the channel proved.
+    /// Returns the sclId that the channel authenticated.
     ///
     /// # Errors
-    /// The channel belongs to no SCL.
+    /// The channel does not belong to an SCL.
     fn scl(&self, peer: &Peer) -> Result<String, Refusal>;
 
     /// Returns the `link` of a registered SCL, if it is known here.
@@ -68,7 +68,7 @@ impl<R: SclRegistry> SclIdentity<R> {
     }
 }
 
-/// True if a URI is in plain form: no spelling in it leads to a parent path.
+/// True if a URI is in plain form: it has no segment that could resolve to a parent path.
 fn is_plain(uri: &str) -> bool {
     let path = Uri::parse(uri).map_or(uri, |uri| uri.path);
     let path = path.split_once('/').map_or("", |(_, path)| path);
@@ -81,7 +81,7 @@ impl<R: SclRegistry> Identity for SclIdentity<R> {
         let from = claimed_entity(claims)?;
         self.entity(&scl, from).map(Identification::Known).ok_or_else(|| {
             self.registered.refused(peer, &scl, from.unwrap_or_default());
-            let why = "From: neither the SCL of this channel nor an application that is registered below it";
+            let why = "From: must be the SCL of this channel or an application that is registered below it";
             Refusal::new(StatusCode::Forbidden, why)
         })
     }
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn an_scl_speaks_for_itself_and_what_is_below_it_and_for_nobody_else() {
+    fn an_scl_may_act_only_as_itself_and_its_applications() {
         let own = Scl {
             id: "nscl".to_owned(),
             base: "/m2m".to_owned(),
@@ -149,7 +149,7 @@ mod tests {
         for name in ["/m2m/scls/gw/applications/meter", "gw/applications/meter", "http://gw.example.org/m2m"]
         {
             let payer = identity.payer(&peer, &Entity(name.to_owned()));
-            assert_eq!(payer.0, "/m2m/scls/gw", "{name} is no account of its own");
+            assert_eq!(payer.0, "/m2m/scls/gw", "{name} must share the rate limit of its SCL");
         }
         for from in [
             "/m2m",

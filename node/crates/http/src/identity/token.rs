@@ -1,8 +1,8 @@
-//! Format and look-up of the cluster's bearer tokens.
+//! Format and lookup of the cluster's bearer tokens.
 //!
-//! A token is `bny_` and 43 characters of base64url: 256 random bits. A plain SHA-256 is sufficient to store it:
-//! passwords need a slow digest because they can be guessed, which does not apply here. Text in another format is
-//! refused without a look-up.
+//! A token is `bny_` followed by 43 base64url characters: 256 random bits. Storing a plain SHA-256 is sufficient,
+//! because unlike a password a token cannot be guessed and needs no slow hash. Text in any other format is rejected
+//! without a lookup.
 
 use aws_lc_rs::digest;
 use banyan_model::{
@@ -17,12 +17,12 @@ pub type Digest = [u8; 32];
 /// Future that [`TokenLookup::look_up`] returns.
 pub type LookUpFuture<'a> = Pin<Box<dyn Future<Output = Result<Option<Entity>, Refusal>> + Send + 'a>>;
 
-/// Looks up tokens by their digest, within a limited time.
+/// Looks up tokens by their digest, with a timeout.
 pub trait TokenLookup: fmt::Debug + Send + Sync + 'static {
     /// Returns the entity of a token; `None` if the token is unknown, expired or revoked.
     ///
     /// # Errors
-    /// The look-up is not possible at the moment.
+    /// The lookup is temporarily impossible.
     fn look_up(&self, digest: Digest) -> LookUpFuture<'_>;
 }
 

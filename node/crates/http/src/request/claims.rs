@@ -1,9 +1,9 @@
-//! Claims of a request, as text that belongs to its message. Each protocol fills them from its own fields.
+//! Claims of a request, as text borrowed from its message. Each protocol fills them from its own fields.
 
 use banyan_model::{Refusal, StatusCode};
 use http::HeaderMap;
 
-/// Claims of a request. A protocol leaves out the fields that it does not have: `..Claims::default()`.
+/// Claims of a request. A protocol omits the fields that it does not have: `..Claims::default()`.
 #[derive(Clone, Debug, Default)]
 pub struct Claims<'a> {
     /// Authority at which the client reached this SCL.
@@ -12,7 +12,7 @@ pub struct Claims<'a> {
     pub from: Field<'a>,
     /// Scheme and credentials, as in HTTP's Authorization header.
     pub authorization: Field<'a>,
-    /// SCLs that passed the request on, as in HTTP's Via header.
+    /// SCLs that forwarded the request, as in HTTP's Via header.
     pub via: Texts<'a>,
     /// Entity tags, as in the HTTP header of that name.
     pub if_match: Texts<'a>,
@@ -27,22 +27,22 @@ pub struct Claims<'a> {
     pub headers: Option<&'a HeaderMap>,
 }
 
-/// Field that may occur once. Its faults are refused only where its text is needed.
+/// Field that may occur once. An invalid field is rejected only when its text is needed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Field<'a> {
     /// The request does not have the field.
     #[default]
     Absent,
-    /// Its text.
+    /// The field's text.
     Text(&'a str),
-    /// The field has octets that are not visible ASCII.
+    /// The field contains bytes that are not visible ASCII.
     NotText,
     /// The request has the field several times, which is ambiguous.
     Repeated,
 }
 
 impl<'a> Field<'a> {
-    /// Returns the text without white space around it. `name` is for the refusal.
+    /// Returns the trimmed text. `name` is used in the error message.
     pub(crate) fn text(self, name: &str) -> Result<Option<&'a str>, Refusal> {
         let fault = match self {
             Field::Absent => return Ok(None),

@@ -14,8 +14,8 @@ pub(crate) fn read(claims: &Claims<'_>) -> Conditions {
     }
 }
 
-/// Clears those tags of a GET's If-None-Match that belong to representations in other formats: the client's copy is not
-/// what it would be sent.
+/// Clears the tags in a GET's If-None-Match that belong to representations in other formats, because the client's copy
+/// differs from what it would receive.
 pub(crate) fn in_format(tags: &mut [String], format: Format) {
     for tag in tags.iter_mut().filter(|tag| is_of_other_format(tag, format)) {
         tag.clear();
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn dates_go_both_ways_and_rubbish_is_ignored() {
+    fn dates_round_trip_and_invalid_ones_are_ignored() {
         let at = Timestamp(1_370_001_720_123);
         assert_eq!(http_date(at).as_deref(), Some("Fri, 31 May 2013 12:02:00 GMT"));
         assert_eq!(http_date(Timestamp(-1)), None);

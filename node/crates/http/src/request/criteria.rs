@@ -1,6 +1,6 @@
 //! filterCriteria in the query of a RETRIEVE (docs/standard/procedures.md 7). Unknown parameters are ignored, since a
-//! query may have other purposes. After authorisation these are refused: a misspelt or unsupported criterion, a
-//! single-valued one given twice, and a malformed value.
+//! query may have other purposes. The following are rejected after authorization: a misspelled or unsupported
+//! criterion, a repeated single-valued criterion, and a malformed value.
 
 use super::conditions;
 use banyan_model::{Refusal, Timestamp, filter::FilterCriteria};
@@ -51,19 +51,19 @@ pub(crate) fn read(query: &str) -> Result<(FilterCriteria, Vec<String>), Refusal
             "ifNoneMatch" => criteria.if_none_match.extend(tags(value)),
             "ifMatch" => if_match.extend(tags(value)),
             // A criterion of V1.1.1 only: instances do not record their creator.
-            "creator" => return Err(refuse(name, "a criterion of V1.1.1 that is not supported")),
+            "creator" => return Err(refuse(name, "this V1.1.1 criterion is not supported")),
             "searchString" => criteria.search_string.push(value),
             "contentType" => criteria.content_type.push(value),
-            // An ignored criterion would return more than the client asked for.
+            // Ignoring a misspelled criterion would return more than the client requested.
             _ => {
                 if let Some(criterion) = misspelt(name) {
-                    return Err(refuse(name, &format!("no criterion; did you mean {criterion}?")));
+                    return Err(refuse(name, &format!("unknown criterion; did you mean {criterion}?")));
                 }
             }
         }
     }
     criteria.meta_data_only = meta_data_only.unwrap_or(false);
-    // The schema requires the element and allows it to be empty, which stands for no accessor.
+    // The schema requires the element but allows it to be empty, which means no accessor.
     criteria.attribute_accessor = criteria.attribute_accessor.filter(|accessor| !accessor.is_empty());
     Ok((criteria, if_match))
 }
@@ -72,7 +72,7 @@ pub(crate) fn read(query: &str) -> Result<(FilterCriteria, Vec<String>), Refusal
 pub(crate) fn pairs(query: &str) -> impl Iterator<Item = Result<(String, String), Refusal>> {
     query.split('&').filter(|pair| !pair.is_empty()).map(|pair| {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-        let decoded = |text| percent::decode(text, true).ok_or_else(|| refuse(name, "broken escape"));
+        let decoded = |text| percent::decode(text, true).ok_or_else(|| refuse(name, "invalid percent-encoding"));
         Ok((decoded(name)?, decoded(value)?))
     })
 }
@@ -98,7 +98,7 @@ fn tags(value: String) -> Vec<String> {
     if value.starts_with('"') || value.starts_with("W/") { conditions::tags(&value) } else { vec![value] }
 }
 
-/// Returns the query from which `read` makes these criteria; empty if there are none.
+/// Returns the query that `read` parses to these criteria; empty if there are none.
 pub(crate) fn write(criteria: &FilterCriteria) -> String {
     let FilterCriteria {
         if_modified_since,
@@ -153,22 +153,29 @@ pub(super) fn once<T>(slot: &mut Option<T>, name: &str, value: T) -> Result<(), 
 fn time(name: &str, text: &str) -> Result<Timestamp, Refusal> {
     // A space can only come from an unescaped `+` in the offset.
     Timestamp::parse(&text.trim().replace(' ', "+"))
-        .ok_or_else(|| refuse(name, "not an xsd:dateTime, such as 2026-12-23T12:00:00Z"))
+        .ok_or_else(|| invalid(name, "time", text, "an xsd:dateTime such as 2026-12-23T12:00:00Z"))
 }
 
 fn long(name: &str, text: &str) -> Result<i64, Refusal> {
-    text.trim().parse().map_err(|_| refuse(name, "not an xsd:long"))
+    text.trim().parse().map_err(|_| invalid(name, "number", text, "an xsd:long"))
 }
 
 fn boolean(name: &str, text: &str) -> Result<bool, Refusal> {
     match text.trim() {
         "true" | "1" => Ok(true),
         "false" | "0" => Ok(false),
-        _ => Err(refuse(name, "not an xsd:boolean")),
+        _ => Err(invalid(name, "boolean", text, "true or false")),
     }
 }
 
-/// Returns the refusal of a parameter.
+/// Returns the error for a parameter whose value cannot be parsed as `kind`.
+pub(super) fn invalid(name: &str, kind: &str, value: &str, expected: &str) -> Refusal {
+    // The value comes from the client and may be long.
+    let value: String = value.chars().take(64).collect();
+    refuse(name, &format!("invalid {kind} {value:?}; expected {expected}"))
+}
+
+/// Returns the error for a parameter.
 pub(super) fn refuse(name: &str, why: &str) -> Refusal {
     // An unknown name comes from the client and may be long.
     Refusal::attribute(&name.chars().take(64).collect::<String>(), why)
@@ -221,27 +228,27 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_names_the_parameter() {
+    fn an_error_names_the_parameter() {
         for (query, info) in [
-            ("metaDataOnly=yes", "metaDataOnly: not an xsd:boolean"),
+            ("metaDataOnly=yes", "metaDataOnly: invalid boolean \"yes\"; expected true or false"),
             ("metaDataOnly=true&metaDataOnly=true", "metaDataOnly: given twice"),
             (
                 "createdAfter=2013-05-31T12:00:00Z&createdSince=2013-05-31T12:00:00Z",
                 "createdSince: given twice",
             ),
-            ("createdBefore=noon", "createdBefore: not an xsd:dateTime, such as 2026-12-23T12:00:00Z"),
-            ("sizeFrom=", "sizeFrom: not an xsd:long"),
-            ("sizeUntil=99999999999999999999", "sizeUntil: not an xsd:long"),
-            ("maxSize=many", "maxSize: not an xsd:long"),
+            ("createdBefore=noon", "createdBefore: invalid time \"noon\"; expected an xsd:dateTime such as 2026-12-23T12:00:00Z"),
+            ("sizeFrom=", "sizeFrom: invalid number \"\"; expected an xsd:long"),
+            ("sizeUntil=99999999999999999999", "sizeUntil: invalid number \"99999999999999999999\"; expected an xsd:long"),
+            ("maxSize=many", "maxSize: invalid number \"many\"; expected an xsd:long"),
             ("maxSize=1&maxSize=2", "maxSize: given twice"),
             ("searchPrefix=/a&searchPrefix=/b", "searchPrefix: given twice"),
-            ("searchString=%ff", "searchString: broken escape"),
-            ("x%=1", "x%: broken escape"),
-            ("creator=/m2m/applications/a", "creator: a criterion of V1.1.1 that is not supported"),
-            ("searchstring=a", "searchstring: no criterion; did you mean searchString?"),
-            ("searchString[]=a", "searchString[]: no criterion; did you mean searchString?"),
-            ("searchStrings=a", "searchStrings: no criterion; did you mean searchString?"),
-            ("created-after=2013-05-31T12:00:00Z", "created-after: no criterion; did you mean createdAfter?"),
+            ("searchString=%ff", "searchString: invalid percent-encoding"),
+            ("x%=1", "x%: invalid percent-encoding"),
+            ("creator=/m2m/applications/a", "creator: this V1.1.1 criterion is not supported"),
+            ("searchstring=a", "searchstring: unknown criterion; did you mean searchString?"),
+            ("searchString[]=a", "searchString[]: unknown criterion; did you mean searchString?"),
+            ("searchStrings=a", "searchStrings: unknown criterion; did you mean searchString?"),
+            ("created-after=2013-05-31T12:00:00Z", "created-after: unknown criterion; did you mean createdAfter?"),
         ] {
             assert_eq!(read(query).map_err(|refusal| refusal.info), Err(info.to_owned()), "{query}");
         }

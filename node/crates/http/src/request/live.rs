@@ -1,4 +1,4 @@
-//! The new instances of a container that a client wants as they arrive.
+//! Query parameters of a live stream, which select a container's new instances.
 
 use super::{
     criteria::{once, pairs, refuse},
@@ -9,21 +9,21 @@ use std::{fmt, str::FromStr};
 
 /// The parameter for clients that cannot set the header Last-Event-ID.
 const LAST_EVENT_ID: &str = "lastEventId";
-/// Later creationTimes than this do not exist, in milliseconds after the present.
+/// Maximum time by which a creationTime can be in the future, in milliseconds.
 const AHEAD_MAX_MS: i64 = 86_400_000;
 
-/// New instances that a client wants.
+/// Selection of new instances for a live stream.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct LiveSelection {
     /// Only readings with one of these names; empty: all.
     pub names: Vec<String>,
-    /// Begins with so many instances that are there already, unless `after` is set.
+    /// Number of existing instances with which the stream starts, unless `after` is set.
     pub newest: Option<u64>,
-    /// The last instance that the client has.
+    /// The last instance that the client has received.
     pub after: Option<EventId>,
 }
 
-/// Names an instance of a container as its eTag does. Ids ascend in the order of arrival.
+/// Identifies an instance of a container, like its eTag. Ids increase in order of arrival.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[allow(missing_docs)]
 pub struct EventId {
@@ -33,7 +33,7 @@ pub struct EventId {
 }
 
 impl EventId {
-    /// The place before the first instance.
+    /// The position before the first instance.
     pub const START: EventId = EventId { creation_time: Timestamp(0), sequence: 0 };
 }
 
@@ -43,9 +43,9 @@ impl fmt::Display for EventId {
     }
 }
 
-/// The text is no [`EventId`].
+/// The text is not a valid [`EventId`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("no id of an event")]
+#[error("invalid event id")]
 pub struct NoEventId;
 
 impl FromStr for EventId {
@@ -60,7 +60,8 @@ impl FromStr for EventId {
 }
 
 impl LiveSelection {
-    /// Reads a query and the header Last-Event-ID, which is newer than the query when a browser connects again.
+    /// Parses a query and the Last-Event-ID header. The header takes precedence, because it is newer than the query
+    /// when a browser reconnects.
     pub(crate) fn read(query: &str, header: Option<&str>, now: Timestamp) -> Result<LiveSelection, Refusal> {
         let mut selection = LiveSelection::default();
         let mut after = None;
@@ -72,7 +73,7 @@ impl LiveSelection {
                 LAST_EVENT_ID => once(&mut after, &name, value)?,
                 _ => {
                     let info =
-                        format!("no parameter of a live stream; there are name, newest and {LAST_EVENT_ID}");
+                        format!("unknown parameter for a live stream; expected name, newest or {LAST_EVENT_ID}");
                     return Err(refuse(&name, &info));
                 }
             }
@@ -80,7 +81,7 @@ impl LiveSelection {
         let after = header.map(|id| ("Last-Event-ID", id)).or(after.as_deref().map(|id| (LAST_EVENT_ID, id)));
         if let Some((name, id)) = after.filter(|(_, id)| !id.is_empty()) {
             let known = id.parse().ok().filter(|id: &EventId| id.creation_time.0 <= now.0 + AHEAD_MAX_MS);
-            let why = "no id that an event of this stream had; leave it out to begin with the next value";
+            let why = "not a valid event id for this stream; omit it to start with the next value";
             selection.after = Some(known.ok_or_else(|| refuse(name, why))?);
         }
         Ok(selection)
@@ -94,7 +95,7 @@ mod tests {
     const NOON: Timestamp = Timestamp(1_798_027_200_000);
 
     #[test]
-    fn an_id_is_read_as_it_was_written() {
+    fn an_id_round_trips() {
         let id = EventId { creation_time: NOON, sequence: 42 };
         assert_eq!(id.to_string(), "1a2a2c5c600-2a");
         assert_eq!(id.to_string().parse(), Ok(id));
@@ -102,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn the_header_is_newer_than_the_query() {
+    fn the_header_takes_precedence_over_the_query() {
         let query = "name=power&name=a%20b&newest=5&lastEventId=1-1";
         let selection = LiveSelection::read(query, None, NOON).unwrap();
         let first = EventId { creation_time: Timestamp(1), sequence: 1 };
@@ -114,17 +115,17 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_names_the_parameter() {
+    fn an_error_names_the_parameter() {
         for (query, header, info) in [
             (
                 "since=7d",
                 None,
-                "since: no parameter of a live stream; there are name, newest and lastEventId",
+                "since: unknown parameter for a live stream; expected name, newest or lastEventId",
             ),
-            ("newest=0", None, "newest: no number from 1"),
-            ("lastEventId=5", None, "lastEventId: no id that an event of this stream had"),
-            ("", Some("x-1"), "Last-Event-ID: no id that"),
-            ("", Some("fffffffffffffff-1"), "Last-Event-ID: no id that"),
+            ("newest=0", None, "newest: invalid number \"0\"; expected a positive integer"),
+            ("lastEventId=5", None, "lastEventId: not a valid event id for this stream"),
+            ("", Some("x-1"), "Last-Event-ID: not a valid event id"),
+            ("", Some("fffffffffffffff-1"), "Last-Event-ID: not a valid event id"),
         ] {
             let refusal = LiveSelection::read(query, header, NOON).unwrap_err();
             assert!(refusal.info.starts_with(info), "{query}: {}", refusal.info);

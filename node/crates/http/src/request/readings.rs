@@ -1,7 +1,7 @@
 //! Content with readings, and the request that stores it in a container as one contentInstance.
 
 use super::{
-    criteria::{once, pairs, refuse},
+    criteria::{invalid, once, pairs, refuse},
     selection::time,
 };
 use banyan_codec::readings::{Arrival, NewBatch, Zone};
@@ -14,7 +14,7 @@ use banyan_model::{
 use banyan_program::clock;
 use bytes::Bytes;
 
-/// Encodings of SenML (RFC 8428, 12.3) that contain readings which cannot be read here.
+/// Unsupported encodings of SenML (RFC 8428, 12.3).
 const UNSUPPORTED: [&str; 6] = [
     "application/senml+cbor",
     "application/sensml+cbor",
@@ -24,13 +24,13 @@ const UNSUPPORTED: [&str; 6] = [
     "application/sensml-exi",
 ];
 
-/// Returns the request that stores content at a container's readings, and what is known about them.
+/// Returns the request that stores content in a container's readings, and a summary of the batch.
 ///
-/// `media_type` is the one that came with the content, if any.
+/// `media_type` is the media type that was sent with the content, if any.
 ///
 /// # Errors
-/// The content is nearly a batch of readings; the refusal names the place of the mistake. Or its media type promises readings in
-/// an encoding that is not supported.
+/// The content looks like a batch of readings but is invalid, and the error gives the position of the mistake. Or the
+/// media type is an unsupported encoding of readings.
 pub(crate) fn store(
     container: &Path,
     requesting_entity: Entity,
@@ -64,7 +64,7 @@ pub fn store_senml(container: &Path, entity: Entity, senml: &Bytes) -> Result<Re
     Ok(store(container, entity, Some("application/senml+json"), senml, arrival)?.0)
 }
 
-/// Returns the media type of octets whose sender names none.
+/// Guesses the media type of content whose sender specified none.
 pub fn guess_media_type(octets: &[u8]) -> &'static str {
     let is_text = std::str::from_utf8(octets).is_ok();
     match octets.trim_ascii() {
@@ -87,8 +87,8 @@ pub fn instance(media_type: &str, octets: &Bytes) -> Representation {
     instance
 }
 
-/// Adds the times of the readings to a request that creates a contentInstance in any other way. Content that is only nearly
-/// a batch has none.
+/// Adds the time span of the readings to a request that creates a contentInstance in any other way. Content that is not
+/// a valid batch has no span.
 pub fn add_span(request: &mut RequestPrimitive) {
     let (media_type, octets) = match &request.body {
         Body::Raw { content_type, bytes } => (content_type, bytes),
@@ -102,7 +102,7 @@ pub fn add_span(request: &mut RequestPrimitive) {
         }
         _ => return,
     };
-    // Nearly all others are single values.
+    // Content of other media types is almost always a single value.
     if !["json", "csv"].iter().any(|form| media_type.contains(form)) {
         return;
     }
@@ -112,8 +112,8 @@ pub fn add_span(request: &mut RequestPrimitive) {
     }
 }
 
-/// Keeps an instance that an application stores in a container of its own for later subscribers of MQTT. What others store there
-/// are orders, which must not be carried out again.
+/// Retains an instance that an application stores in its own container for later MQTT subscribers. Instances that other
+/// entities store there are commands, which must not be executed again.
 pub(crate) fn retain_own(scl: &Scl, request: &mut RequestPrimitive) {
     let [collection, application, .., last] = request.target.segments() else { return };
     let issuer = request.requesting_entity.0.strip_prefix(&scl.base);
@@ -126,14 +126,14 @@ pub(crate) fn retain_own(scl: &Scl, request: &mut RequestPrimitive) {
     match &mut request.readings {
         Some(ReadingsRequest::Store { is_retained, .. }) => *is_retained = true,
         Some(ReadingsRequest::Read(_)) => {}
-        // The address of readings is for edges that know them.
+        // Mark the request without changing its target: only edges that support readings use their address.
         readings @ None => {
             *readings = Some(ReadingsRequest::Store { span: None, once: false, is_retained: true });
         }
     }
 }
 
-/// Reads the query of a request that brings readings: their time and the zone of their clock, if they do not tell.
+/// Parses the query of a request that stores readings: the time and time zone for readings that specify none.
 pub(crate) fn arrival(query: &str) -> Result<Arrival, Refusal> {
     let now = now();
     let mut arrival = Arrival { at: now, time: None, zone: None };
@@ -144,16 +144,16 @@ pub(crate) fn arrival(query: &str) -> Result<Arrival, Refusal> {
             "zone" => {
                 // A space can only come from an unescaped `+`.
                 let zone = Zone::parse(&value.replace(' ', "+"));
-                let zone = zone.ok_or_else(|| refuse(&name, "no zone, such as +01:00 or Z"))?;
+                let zone = zone.ok_or_else(|| invalid(&name, "time zone", &value, "an offset such as +01:00 or Z"))?;
                 once(&mut arrival.zone, &name, zone)?;
             }
-            _ => return Err(refuse(&name, "no parameter; there are time and zone")),
+            _ => return Err(refuse(&name, "unknown parameter; expected time or zone")),
         }
     }
     Ok(arrival)
 }
 
-/// Returns the time by the clock of this machine.
+/// Returns the current wall-clock time.
 pub fn now() -> Timestamp {
     Timestamp(clock::now_ms())
 }
@@ -166,7 +166,7 @@ pub(crate) fn container_of(path: &Path) -> Option<Path> {
     path.parent().filter(is_container)
 }
 
-/// Returns the container whose new instances a path can give as they arrive: at its readings, or at its contentInstances.
+/// Returns the container for a path that offers a live stream: a container's readings or contentInstances.
 pub(crate) fn watched_container(path: &Path) -> Option<Path> {
     let has_instances = matches!(path.name(), Some(READINGS | "contentInstances"));
     path.parent().filter(|container| has_instances && is_container(container))
@@ -175,7 +175,7 @@ pub(crate) fn watched_container(path: &Path) -> Option<Path> {
 /// Returns true if the path of an existing resource is that of a container.
 pub(crate) fn is_container(path: &Path) -> bool {
     match path.segments() {
-        // An application serves everything below its other names itself.
+        // The application itself serves everything below its other child names.
         [first, _, below, ..] if first == "applications" && below != "containers" => false,
         [.., collection, _] => collection == "containers" || collection == "subcontainers",
         _ => false,

@@ -1,17 +1,17 @@
-//! The part of a container's readings that a query selects. A parameter that does not exist is refused, because the answer
-//! would not be what the client asked for.
+//! The part of a container's readings that a query selects. Unknown parameters are rejected, because the response would
+//! not be what the client requested.
 
-use super::criteria::{once, pairs, refuse};
+use super::criteria::{invalid, once, pairs, refuse};
 use banyan_codec::readings::{Interval, duration, point_in_time};
 use banyan_model::{Refusal, Timestamp};
 
-/// Most lines in an answer with a limit, which is put together before it is sent.
+/// Maximum value of `limit`. A response with a limit is assembled in memory before it is sent.
 const LIMIT_MAX: u64 = 10_000;
 
-/// Parameters of a RETRIEVE of readings. `skip` stands in addresses that an answer gave.
-const NAMES: &str = "since, until, newest, name, every, limit and format";
+/// Parameters of a RETRIEVE of readings. `skip` is not listed, because it appears only in next-page links.
+const NAMES: &str = "since, until, newest, name, every, limit or format";
 
-/// Readings that a client asks for. A line is a reading, or a summary with [`Selection::every`].
+/// Readings that a client requests. A line is a reading, or a summary with [`Selection::every`].
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Selection {
     /// Measured at this time or later.
@@ -20,18 +20,18 @@ pub struct Selection {
     pub until: Option<Timestamp>,
     /// With one of these names; empty: all.
     pub names: Vec<String>,
-    /// Summaries of spans instead of readings.
+    /// Interval for which to return summaries instead of readings.
     pub every: Option<Interval>,
-    /// Most lines, the newest first. Otherwise all lines come, the oldest first.
+    /// Maximum number of lines, newest first. If unset, all lines are returned, oldest first.
     pub newest: Option<u64>,
-    /// Number of lines at the beginning that are left out, because another answer had them.
+    /// Number of leading lines to skip, because a previous response contained them.
     pub skip: u64,
-    /// Most lines in this answer.
+    /// Maximum number of lines in this response.
     pub limit: Option<u64>,
 }
 
 impl Selection {
-    /// Reads a query, and the name of the format that it asks for.
+    /// Parses a query. Also returns the name of the requested format.
     pub(crate) fn read(query: &str, now: Timestamp) -> Result<(Selection, Option<String>), Refusal> {
         let mut selection = Selection::default();
         let mut skip = None;
@@ -47,12 +47,12 @@ impl Selection {
                 "every" => {
                     let interval = duration(&value).and_then(Interval::new);
                     let interval =
-                        interval.ok_or_else(|| refuse(&name, "no span, such as 15m, 1h, 1d or P1M"));
+                        interval.ok_or_else(|| invalid(&name, "interval", &value, "a duration such as 15m, 1h, 1d or P1M"));
                     once(&mut selection.every, &name, interval?)?;
                 }
                 "format" => once(&mut format, &name, value)?,
                 "name" => selection.names.push(value),
-                _ => return Err(refuse(&name, &format!("no parameter; there are {NAMES}"))),
+                _ => return Err(refuse(&name, &format!("unknown parameter; expected {NAMES}"))),
             }
         }
         selection.skip = skip.unwrap_or_default();
@@ -62,20 +62,20 @@ impl Selection {
 
 /// Reads a point in time.
 pub(super) fn time(name: &str, text: &str, now: Timestamp) -> Result<Timestamp, Refusal> {
-    // After a clock, a space can only come from an unescaped `+` in the zone.
+    // After a time of day, a space can only come from an unescaped `+` in the zone.
     let text = match text.rsplit_once(' ') {
         Some((time, zone)) if time.contains(':') => format!("{time}+{zone}"),
         _ => text.to_owned(),
     };
     point_in_time(&text, now)
-        .ok_or_else(|| refuse(name, "no time, such as 2026-12-23T12:00:00Z, 2026-12-23 or 7d for a week ago"))
+        .ok_or_else(|| invalid(name, "time", &text, "a time such as 2026-12-23T12:00:00Z, 2026-12-23 or 7d for a week ago"))
 }
 
 pub(super) fn number(name: &str, text: &str, max: u64) -> Result<u64, Refusal> {
     let number = text.parse().ok().filter(|number| (1..=max).contains(number));
     number.ok_or_else(|| match max {
-        u64::MAX => refuse(name, "no number from 1"),
-        _ => refuse(name, &format!("no number from 1 to {max}")),
+        u64::MAX => invalid(name, "number", text, "a positive integer"),
+        _ => invalid(name, "number", text, &format!("an integer from 1 to {max}")),
     })
 }
 
@@ -106,19 +106,19 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_names_the_parameter() {
+    fn an_error_names_the_parameter() {
         for (query, info) in [
             (
                 "createdAfter=2026-12-23T12:00:00Z",
-                "createdAfter: no parameter; there are since, until, newest",
+                "createdAfter: unknown parameter; expected since, until, newest",
             ),
-            ("since=yesterday", "since: no time, such as"),
-            ("newest=0", "newest: no number from 1"),
+            ("since=yesterday", "since: invalid time \"yesterday\"; expected a time such as"),
+            ("newest=0", "newest: invalid number \"0\"; expected a positive integer"),
             ("newest=5&newest=6", "newest: given twice"),
-            ("limit=10001", "limit: no number from 1 to 10000"),
-            ("every=hour", "every: no span, such as"),
-            ("every=0s", "every: no span, such as"),
-            ("name=%ff", "name: broken escape"),
+            ("limit=10001", "limit: invalid number \"10001\"; expected an integer from 1 to 10000"),
+            ("every=hour", "every: invalid interval \"hour\"; expected a duration such as"),
+            ("every=0s", "every: invalid interval \"0s\"; expected a duration such as"),
+            ("name=%ff", "name: invalid percent-encoding"),
         ] {
             let refusal = Selection::read(query, NOON).unwrap_err();
             assert!(refusal.info.starts_with(info), "{query}: {}", refusal.info);

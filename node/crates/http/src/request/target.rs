@@ -1,4 +1,4 @@
-//! Target of a request: from its address and sclBase to a path.
+//! Resolves the target of a request from its address to a path below sclBase.
 
 use super::claims::{Claims, Field};
 use banyan_model::{Path, Refusal, Scl, StatusCode};
@@ -12,7 +12,7 @@ pub(crate) struct Address<'a> {
     pub(crate) scheme: &'a str,
     /// Authority in the address itself; it takes precedence over [`Claims::host`] (RFC 9112 3.2.2).
     pub(crate) authority: Option<&'a str>,
-    /// True if the client may leave out the authority.
+    /// True if the client may omit the authority.
     pub(crate) is_host_optional: bool,
     pub(crate) path: &'a str,
     pub(crate) query: &'a str,
@@ -23,7 +23,7 @@ pub(crate) struct Address<'a> {
 pub(crate) struct Target {
     /// Authority that the client used; `None` only with HTTP/1.0.
     pub(crate) authority: Option<String>,
-    /// True if that authority stands for this SCL.
+    /// True if the authority refers to this SCL.
     pub(crate) ours: bool,
     pub(crate) destination: Destination,
 }
@@ -33,8 +33,7 @@ pub(crate) struct Target {
 pub(crate) enum Destination {
     /// This SCL, with the path of the resource.
     Local(Path),
-    /// Another SCL, with the URI of the resource or a path that begins with the id of an SCL
-    /// (docs/standard/sources.md D-20).
+    /// Another SCL, with the URI of the resource or a path that starts with an SCL id (docs/standard/sources.md D-20).
     Remote(String),
 }
 
@@ -43,17 +42,17 @@ pub(crate) fn read(scl: &Scl, address: Address<'_>, claims: &Claims<'_>) -> Resu
     let Address { scheme, authority, is_host_optional, path, query } = address;
     let host = host(claims.host)?;
     if !matches!(scheme, "http" | "https") {
-        return Err(bad("targetID: its scheme is neither http nor https"));
+        return Err(bad("targetID: the scheme must be http or https"));
     }
     if path.contains('\\') {
-        return Err(bad("targetID: a backslash"));
+        return Err(bad("targetID: must not contain a backslash"));
     }
     let authority = authority.or(host);
     if authority.is_none() && !is_host_optional {
         return Err(bad("Host: missing"));
     }
     if authority.is_some_and(|authority| authority.contains('@')) {
-        return Err(bad("Host: user information does not belong there"));
+        return Err(bad("Host: must not contain user information"));
     }
     let ours = match authority {
         Some(authority) => scl.is_ours(scheme, authority),
@@ -106,7 +105,7 @@ fn host(claim: Field<'_>) -> Result<Option<&str>, Refusal> {
     match claim {
         Field::Absent => Ok(None),
         Field::Text(host) if Authority::try_from(host).is_ok() => Ok(Some(host)),
-        Field::Text(_) | Field::NotText => Err(bad("Host: not host[:port]")),
+        Field::Text(_) | Field::NotText => Err(bad("Host: invalid value; expected host[:port]")),
         Field::Repeated => Err(bad("Host: given twice")),
     }
 }
@@ -147,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_is_ours_by_authority_and_base() {
+    fn authority_and_base_decide_whether_an_address_is_local() {
         check(&[], "/m2m", Some("h"), Ok(Some("")));
         check(&[], "/m2m/", Some("h"), Ok(Some("")));
         check(&[], "/m2m/applications/a%20b/", Some("h"), Ok(Some("/applications/a%20b")));
@@ -162,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_address_is_told_apart_from_what_is_not_ours() {
+    fn a_malformed_address_is_an_error_and_not_a_remote_target() {
         check(&[], "/m2m/scls", None, Err("Host"));
         check(&[], "ftp://h/m2m/scls", Some("h"), Err("targetID"));
         check(&[], "/m2m/scls", Some("a b"), Err("Host"));
@@ -174,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn the_target_is_not_told_twice() {
+    fn target_id_is_removed_from_a_forwarded_query() {
         for (query, expected) in [
             ("targetID=http://gw/m2m", ""),
             ("a=1&targetID=x&b=2", "a=1&b=2"),

@@ -1,14 +1,14 @@
-//! SCLs that passed a request on, in the syntax of HTTP's Via header (RFC 9110 7.6.3): `1.1 nscl-1, 1.1 gscl-2`.
+//! SCLs that forwarded a request, in the syntax of HTTP's Via header (RFC 9110 7.6.3): `1.1 nscl-1, 1.1 gscl-2`.
 
 use super::claims::Claims;
 use banyan_model::{Refusal, Scl, StatusCode};
 
-/// Returns the ids in order. Refuses a request that this SCL has passed on itself: it runs in a loop
+/// Returns the ids in order. Rejects a request that this SCL has already forwarded, because it is in a loop
 /// (docs/standard/procedures.md 13).
 pub(crate) fn without_loop(scl: &Scl, claims: &Claims<'_>) -> Result<Vec<String>, Refusal> {
     let via = read(claims);
     if via.contains(&scl.id) {
-        Err(Refusal::new(StatusCode::BadRequest, "Via: a loop, this SCL has passed it on"))
+        Err(Refusal::new(StatusCode::BadRequest, "Via: loop detected; this SCL has already forwarded the request"))
     } else {
         Ok(via)
     }
@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_written_is_read() {
+    fn via_round_trips() {
         let read = |via: &[&str]| read(&Claims { via: via.iter().copied().collect(), ..Claims::default() });
         let own = write(&["nscl-1".to_owned()], "nscl-2");
         let hops = read(&["HTTP/1.1 gscl-1 (a comment), 1.0 proxy:8080", &own]);

@@ -28,7 +28,7 @@ use tokio::{
     task::JoinHandle,
 };
 
-/// The SCL of the tests; every authority stands for it.
+/// The SCL of the tests; every authority refers to it.
 pub(crate) fn scl() -> Scl {
     Scl {
         id: "nscl".to_owned(),
@@ -38,13 +38,13 @@ pub(crate) fn scl() -> Scl {
     }
 }
 
-/// A tree that answers by the last segment of the target and records the requests.
+/// A tree that responds according to the last segment of the target and records the requests.
 #[derive(Clone, Default)]
 pub(crate) struct Fake {
     pub(crate) seen: Arc<Mutex<Vec<RequestPrimitive>>>,
     /// Requests for `slow` wait until a permit is added.
     pub(crate) gate: Arc<Gate>,
-    /// Has a reference more for each live stream that is open.
+    /// Has one extra reference for each open live stream.
     pub(crate) open_streams: Arc<()>,
 }
 
@@ -187,7 +187,7 @@ fn application() -> Representation {
     application
 }
 
-/// A running server; it stops when told, or with the test's runtime.
+/// A running server, which stops on request or with the test's runtime.
 pub(crate) struct Bench {
     pub(crate) address: SocketAddr,
     pub(crate) fake: Fake,
@@ -212,10 +212,10 @@ impl Bench {
         Bench { address, fake, stop: Some(stop), served }
     }
 
-    /// Sends `request` (lines; a body follows an empty line and gets its Content-Length) and compares the answer with
+    /// Sends `request` (lines; a body follows an empty line and gets its Content-Length) and compares the response with
     /// `expected`, line by line:
     /// - `200` the status,
-    /// - `name: value` a header of the answer, `!name` one that must not be there,
+    /// - `name: value` a header of the response, `!name` one that must be absent,
     /// - `| text` text that the body contains; `|` alone: the body is empty,
     /// - `> text` the primitive that the tree received (see `summary`); `>` alone: none.
     pub(crate) async fn check(&self, request: &str, expected: &str) {
@@ -241,7 +241,7 @@ impl Bench {
         }
     }
 
-    /// Sends octets and reads until the server closes.
+    /// Sends bytes and reads until the server closes.
     pub(crate) async fn raw(&self, octets: &[u8]) -> Vec<u8> {
         let mut socket = TcpStream::connect(self.address).await.unwrap();
         socket.write_all(octets).await.unwrap();
@@ -251,7 +251,7 @@ impl Bench {
 
 pub(crate) async fn read_to_end(socket: &mut (impl AsyncReadExt + Unpin)) -> Vec<u8> {
     let mut answer = Vec::new();
-    // A reset after the answer is an end, too: the server did not read the whole body.
+    // A reset after the response also counts as EOF: the server did not read the whole body.
     let read = tokio::time::timeout(Duration::from_secs(20), socket.read_to_end(&mut answer)).await;
     assert!(read.is_ok(), "the server did not close: {}", String::from_utf8_lossy(&answer));
     answer

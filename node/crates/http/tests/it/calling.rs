@@ -1,4 +1,4 @@
-//! The client against the server: requests and answers arrive unchanged.
+//! The client against the server: requests and responses arrive unchanged.
 
 use crate::bench::{Bench, scl};
 use banyan_codec::{Format, Limits};
@@ -36,7 +36,7 @@ fn application() -> Body {
 }
 
 #[tokio::test]
-async fn a_request_arrives_as_it_was() {
+async fn a_request_arrives_unchanged() {
     let bench = Bench::open().await;
     let notify = Struct {
         name: "Notify",
@@ -96,7 +96,7 @@ async fn a_request_arrives_as_it_was() {
 }
 
 #[tokio::test]
-async fn an_answer_comes_back_as_it_was() {
+async fn a_response_arrives_unchanged() {
     let bench = Bench::open().await;
     for format in [Format::Xml, Format::Json] {
         let created = call(&bench, &request(Method::Create, "/applications", application()), format).await;
@@ -135,7 +135,7 @@ async fn an_answer_comes_back_as_it_was() {
 }
 
 #[test]
-fn a_document_that_is_none_of_ours_stays_octets() {
+fn an_unknown_document_is_kept_as_raw_bytes() {
     let answer = http::Response::builder().header("content-type", "application/xml");
     let answer = answer.body(Bytes::from_static(b"<html/>")).unwrap();
     let Body::Raw { content_type, bytes } = response(answer, &Limits::default()).body else { panic!() };
@@ -143,7 +143,7 @@ fn a_document_that_is_none_of_ours_stays_octets() {
 }
 
 #[test]
-fn what_cannot_be_sent_is_refused() {
+fn a_request_that_cannot_be_encoded_is_rejected() {
     let malformed = Refusal::new(StatusCode::BadRequest, "a body");
     let broken = request(Method::Update, "/x", Body::Malformed(malformed.clone()));
     assert_eq!(caller().request(&broken, "http://h/x", Format::Xml).unwrap_err(), malformed);
@@ -160,7 +160,7 @@ fn what_cannot_be_sent_is_refused() {
 }
 
 #[tokio::test]
-async fn a_loop_is_refused_before_the_tree_is_asked() {
+async fn a_loop_is_rejected_before_it_reaches_the_tree() {
     let bench = Bench::open().await;
     bench
         .check(

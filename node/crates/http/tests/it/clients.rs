@@ -1,4 +1,4 @@
-//! Habits of real clients: sketches, curl, MicroPython, Jetty.
+//! Quirks of real clients: sketches, curl, MicroPython, Jetty.
 
 use crate::bench::{Answer, Bench, read_to_end, scl, wire};
 use banyan_http::{
@@ -14,12 +14,12 @@ const INSTANCES: &str = "POST /m2m/containers/c/contentInstances HTTP/1.1\nHost:
 #[tokio::test]
 async fn a_header_may_end_with_a_bare_line_feed() {
     let bench = Bench::open().await;
-    // As ESP8266 sketches print it, with the body by println.
+    // As ESP8266 sketches send it, with the body written by println.
     let head = "POST /m2m/containers/c/contentInstances HTTP/1.1\r\nHost: h\r\nFrom: a\r\n\
                 Content-Type: text/plain\r\nContent-Length: 4\r\n\n21.5\r\n";
     let answer = Answer::read(bench.raw(head.as_bytes()).await);
     assert_eq!((answer.status, answer.header("connection").as_deref()), (201, Some("close")), "{answer:?}");
-    // What follows is nobody's request.
+    // The following bytes must not be read as a request.
     let smuggled =
         "GET /m2m/x HTTP/1.1\r\nHost: h\r\nFrom: a\r\n\nGET /m2m/y HTTP/1.1\r\nHost: h\r\nFrom: b\r\n\r\n";
     bench.fake.seen.lock().unwrap().clear();
@@ -29,15 +29,15 @@ async fn a_header_may_end_with_a_bare_line_feed() {
 }
 
 #[tokio::test]
-async fn every_refusal_of_a_header_says_why() {
+async fn every_header_rejection_gives_a_reason() {
     let bench = Bench::open().await;
     let long = format!("X: {}", "x".repeat(20_000));
     let many = "X: y\r\n".repeat(500);
     for (head, status, why) in [
         ("GET /m2m HTTP/1.1\nHost: h\n\n", 400, "nc -C"),
-        ("GET /m2m HTTP/1.1\r\nHost : h\r\n\r\n", 400, "header: its name"),
+        ("GET /m2m HTTP/1.1\r\nHost : h\r\n\r\n", 400, "header: invalid name"),
         ("GET /m2m/a b HTTP/1.1\r\n\r\n", 400, "request line"),
-        ("GET /m2m/<a> HTTP/1.1\r\nHost: h\r\n\r\n", 400, "no valid URI"),
+        ("GET /m2m/<a> HTTP/1.1\r\nHost: h\r\n\r\n", 400, "not a valid URI"),
         ("\0\x01\x02\r\n\r\n", 400, "request line"),
         (&format!("GET /m2m HTTP/1.1\r\n{long}\r\n\r\n"), 431, "header: too long"),
         (&format!("GET /m2m HTTP/1.1\r\n{many}\r\n"), 431, "too many lines"),
@@ -51,18 +51,18 @@ async fn every_refusal_of_a_header_says_why() {
 }
 
 #[tokio::test]
-async fn a_refusal_follows_the_answers_to_earlier_requests() {
+async fn a_rejection_follows_the_responses_to_earlier_requests() {
     let bench = Bench::open().await;
     let request = "GET /m2m/x HTTP/1.1\r\nHost: h\r\nFrom: a\r\n\r\n";
     let answers = bench.raw(format!("{request}{request}GET\r\n").as_bytes()).await;
     let answers = String::from_utf8(answers).unwrap();
     let statuses: Vec<&str> = answers.split("HTTP/1.1 ").skip(1).map(|answer| &answer[..3]).collect();
     assert_eq!(statuses, ["200", "200", "400"], "{answers}");
-    assert!(answers.ends_with("request line: not method SP target SP HTTP/1.x\n"), "{answers}");
+    assert!(answers.ends_with("request line: expected method SP target SP HTTP/1.x\n"), "{answers}");
 }
 
 #[tokio::test]
-async fn a_header_in_small_pieces_gets_an_answer_at_last() {
+async fn an_incomplete_header_times_out_with_408() {
     let config = ServerConfig { header_timeout: Duration::from_millis(300), ..ServerConfig::default() };
     let server = Server { config, ..Server::default() };
     let bench = Bench::start(server, Config::new(scl()), OpenMode { scl: scl() }).await;
@@ -75,7 +75,7 @@ async fn a_header_in_small_pieces_gets_an_answer_at_last() {
 }
 
 #[tokio::test]
-async fn header_names_have_capitals() {
+async fn header_names_are_title_case() {
     let bench = Bench::open().await;
     let answer = bench.raw(&wire("GET /m2m/x HTTP/1.1\nHost: h\nFrom: a")).await;
     let answer = String::from_utf8(answer).unwrap();
@@ -83,7 +83,7 @@ async fn header_names_have_capitals() {
 }
 
 #[tokio::test]
-async fn four_octets_have_as_much_time_as_many() {
+async fn a_tiny_body_gets_the_full_timeout() {
     let config = Config { body_rate_min: 1_000, body_timeout: Duration::from_secs(20), ..Config::new(scl()) };
     let bench = Bench::start(Server::default(), config, OpenMode { scl: scl() }).await;
     let head = wire(&format!("{INSTANCES}\nContent-Type: text/plain\nContent-Length: 4"));
@@ -95,7 +95,7 @@ async fn four_octets_have_as_much_time_as_many() {
 }
 
 #[tokio::test]
-async fn what_curl_sends_by_default_is_the_document_or_the_text_that_was_typed() {
+async fn with_plain_forms_a_form_is_read_as_a_document_or_text() {
     let config = Config { plain_forms: true, ..Config::new(scl()) };
     let bench = Bench::start(Server::default(), config, OpenMode { scl: scl() }).await;
     let form = "Content-Type: application/x-www-form-urlencoded";
@@ -108,7 +108,7 @@ async fn what_curl_sends_by_default_is_the_document_or_the_text_that_was_typed()
     ] {
         bench.check(&format!("{INSTANCES}\n{form}\n\n{typed}"), &format!("201\n> {to}/{seen}")).await;
     }
-    // The answer has the format of the document, unless the client names another one.
+    // The response has the format of the document, unless the client requests another one.
     let document = "POST /m2m/applications HTTP/1.1\nHost: h\nFrom: a";
     for (accept, format) in [("*/*", "json"), ("application/xml", "xml")] {
         let request =
@@ -120,7 +120,7 @@ async fn what_curl_sends_by_default_is_the_document_or_the_text_that_was_typed()
 }
 
 #[tokio::test]
-async fn without_the_setting_a_form_is_answered_as_releases_before_it_did() {
+async fn without_plain_forms_a_form_is_stored_raw() {
     let bench = Bench::open().await;
     let form = "Content-Type: application/x-www-form-urlencoded";
     let to =
@@ -134,7 +134,7 @@ async fn without_the_setting_a_form_is_answered_as_releases_before_it_did() {
 }
 
 #[tokio::test]
-async fn json_that_is_no_document_is_a_value() {
+async fn json_that_is_not_a_document_is_a_value() {
     let bench = Bench::open().await;
     let to = "Create /containers/c/contentInstances by /m2m/applications/a: contentInstance content=text/application/json";
     for value in [r#"{"v": 5}"#, "5", r#"[{"n": "power", "v": 5}]"#, r#"{"container": 5}"#] {
@@ -148,7 +148,7 @@ async fn json_that_is_no_document_is_a_value() {
 }
 
 #[tokio::test]
-async fn a_document_of_another_kind_is_refused_with_the_way_to_store_it() {
+async fn an_unknown_document_is_rejected_with_a_hint_on_storing_it() {
     let bench = Bench::open().await;
     let way = "to store this document as it is, send it as contentInstance.content.textContent";
     for (media_type, value, has_way) in [
@@ -174,7 +174,7 @@ async fn parameters_of_a_media_type_come_in_any_order() {
 }
 
 #[tokio::test]
-async fn an_empty_object_is_no_body() {
+async fn an_empty_object_counts_as_no_body() {
     let bench = Bench::open().await;
     let request =
         "POST /m2m/scls/x/mgmtObjs/c HTTP/1.1\nHost: h\nFrom: a\nContent-Type: application/json\n\n{}";
@@ -186,7 +186,7 @@ fn named(authorities: &[&str]) -> Scl {
 }
 
 #[tokio::test]
-async fn a_host_without_its_port_is_this_scls() {
+async fn a_host_without_its_port_refers_to_this_scl() {
     let create = |host: &str| {
         format!(
             "POST /m2m/applications HTTP/1.1\nHost: {host}\nFrom: a\nContent-Type: application/json\n\n\
@@ -206,7 +206,7 @@ async fn a_host_without_its_port_is_this_scls() {
     let elsewhere = "GET /m2m/x?targetID=http://gw.example.org/m2m/x HTTP/1.1\nHost: 127.0.0.1\nFrom: a";
     bench.check(elsewhere, "404\n>").await;
 
-    // Every authority is this SCL's, but only the address of the connection proves which port was meant.
+    // Every authority refers to this SCL, but only the connection's local address shows which port was meant.
     let bench = Bench::open().await;
     let port = bench.address.port();
     for (host, shown) in [
@@ -221,7 +221,7 @@ async fn a_host_without_its_port_is_this_scls() {
 }
 
 #[tokio::test]
-async fn every_401_has_a_challenge_and_asks_only_strangers_to_sign_in() {
+async fn every_401_has_a_challenge_and_only_unauthenticated_clients_get_basic() {
     let refused = r#"401
         www-authenticate: Bearer realm="m2m", error="insufficient_scope""#;
     let bench = Bench::open().await;

@@ -1,4 +1,4 @@
-//! Credentials and the entities that they prove (docs/standard/bindings.md 3.2).
+//! Credentials and the entities that they authenticate (docs/standard/bindings.md 3.2).
 
 use crate::bench::{Bench, scl};
 use banyan_http::{
@@ -28,7 +28,7 @@ fn token(token: &str, entity: &str) -> Credential {
 }
 
 #[tokio::test]
-async fn the_open_mode_believes_from_then_basic() {
+async fn open_mode_trusts_from_then_basic() {
     let config = Config::new(scl());
     let ours = Scl { authorities: vec!["nscl:8080".to_owned()], ..scl() };
     let bench = Bench::start(Server::default(), config, OpenMode { scl: ours }).await;
@@ -59,7 +59,7 @@ async fn the_open_mode_believes_from_then_basic() {
 }
 
 #[tokio::test]
-async fn a_credential_speaks_for_its_entity_and_no_other() {
+async fn a_credential_authenticates_only_its_own_entity() {
     let list = vec![
         user("meter", "s3:cret", "http://h/m2m/applications/meter"),
         user("http://h/m2m/applications/v1", "pw", "/m2m/applications/v1"),
@@ -96,7 +96,7 @@ async fn a_credential_speaks_for_its_entity_and_no_other() {
 }
 
 #[tokio::test]
-async fn who_is_proved_registers_itself_and_nobody_else() {
+async fn an_authenticated_entity_can_register_only_itself() {
     let list = vec![
         token("meter", "/m2m/applications/meter7"),
         token("stranger", "/m2m/applications/stranger"),
@@ -128,7 +128,7 @@ async fn who_is_proved_registers_itself_and_nobody_else() {
 /// SHA-256 of `bny_` and 43 times `A`, computed by sha256sum.
 const KNOWN: &str = "38ed2a0a95e22c05bdd11e9564a66d4e817289866261bcb6b19a3baf31d89ac6";
 
-/// Knows one token; other digests are unknown, and the second look-up fails.
+/// Knows one token; other digests are unknown, and the second lookup fails.
 #[derive(Debug, Default)]
 struct OneToken {
     asked: std::sync::atomic::AtomicUsize,
@@ -161,7 +161,7 @@ async fn a_token_that_only_the_cluster_knows_is_looked_up_by_its_digest() {
         (known.clone(), "200\n> Retrieve /scls by /m2m/applications/t: no body", 1),
         (known.clone(), "503\n| STATUS_SERVICE_UNAVAILABLE\n| cannot be looked up\n>", 2),
         (format!("Authorization: Bearer bny_{}", "B".repeat(43)), denied, 3),
-        // Text that is no token of the cluster causes no look-up.
+        // Text that does not have the format of a cluster token causes no lookup.
         (format!("Authorization: Bearer bny_{}", "A".repeat(42)), denied, 3),
         (format!("Authorization: Bearer bny_{}=", "A".repeat(42)), denied, 3),
         ("Authorization: Bearer other".to_owned(), denied, 3),
@@ -178,7 +178,7 @@ async fn a_token_that_only_the_cluster_knows_is_looked_up_by_its_digest() {
 }
 
 #[tokio::test]
-async fn a_secret_is_not_taken_in_plain_text_unless_that_is_wanted() {
+async fn secrets_are_rejected_without_tls_by_default() {
     let list = vec![user("meter", "pw", "/m2m/applications/meter"), token("t", "/m2m/applications/t")];
     let identity = Credentials::new(scl(), list).unwrap();
     let bench = Bench::start(Server::default(), Config::new(scl()), identity).await;
@@ -189,7 +189,7 @@ async fn a_secret_is_not_taken_in_plain_text_unless_that_is_wanted() {
 }
 
 #[test]
-fn a_list_that_cannot_work_is_refused_and_shows_no_secret() {
+fn an_invalid_list_is_rejected_and_no_secret_is_shown() {
     let refused = |list| Credentials::new(scl(), list).unwrap_err().to_string();
     assert_eq!(
         refused(vec![user("a", "b", "c"), user("a", "d", "e")]),

@@ -1,4 +1,4 @@
-//! Clients that end their sending side after the request: `nc -N`, `socat`, `shutdown(SHUT_WR)`.
+//! Clients that half-close after the request: `nc -N`, `socat`, `shutdown(SHUT_WR)`.
 
 use crate::bench::{Answer, Bench, read_to_end, scl, wire};
 use banyan_http::{
@@ -28,7 +28,7 @@ use tokio::{
 const POST: &str = "POST /m2m/containers/c/contentInstances HTTP/1.1\r\nHost: h\r\nFrom: a\r\nContent-Type: text/plain\r\n\
      Content-Length: 4\r\n\r\n21.5";
 
-/// Sends a request, ends the sending side and returns the answer.
+/// Sends a request, half-closes the connection and returns the response.
 pub(crate) async fn ask(mut stream: impl AsyncReadExt + AsyncWriteExt + Unpin, request: &[u8]) -> Answer {
     stream.write_all(request).await.unwrap();
     stream.shutdown().await.unwrap();
@@ -36,14 +36,14 @@ pub(crate) async fn ask(mut stream: impl AsyncReadExt + AsyncWriteExt + Unpin, r
 }
 
 #[tokio::test]
-async fn every_request_is_answered_although_the_client_sends_nothing_more() {
+async fn every_request_of_a_half_closed_client_gets_a_response() {
     let bench = Bench::open().await;
     for _ in 0..20 {
         let socket = TcpStream::connect(bench.address).await.unwrap();
         assert_eq!(ask(socket, POST.as_bytes()).await.status, 201);
     }
     assert_eq!(bench.fake.seen.lock().unwrap().len(), 20);
-    // An answer that takes a while, with and without a line end after the request.
+    // A slow response, with and without a line ending after the request.
     for rest in ["", "\r\n", "\n"] {
         let socket = TcpStream::connect(bench.address).await.unwrap();
         let request = format!("GET /m2m/groups/slow HTTP/1.1\r\nHost: h\r\nFrom: a\r\n\r\n{rest}");
@@ -52,7 +52,7 @@ async fn every_request_is_answered_although_the_client_sends_nothing_more() {
         bench.fake.gate.0.add_permits(1);
         assert_eq!(asked.await.unwrap().status, 200, "{rest:?}");
     }
-    // Several requests at once.
+    // Pipelined requests.
     let mut socket = TcpStream::connect(bench.address).await.unwrap();
     socket.write_all(POST.repeat(3).as_bytes()).await.unwrap();
     socket.shutdown().await.unwrap();
@@ -61,15 +61,15 @@ async fn every_request_is_answered_although_the_client_sends_nothing_more() {
 }
 
 #[tokio::test]
-async fn a_body_that_ends_too_early_is_refused_with_a_reason() {
+async fn a_truncated_body_is_rejected_with_a_reason() {
     let bench = Bench::open().await;
     let socket = TcpStream::connect(bench.address).await.unwrap();
     let answer = ask(socket, POST.strip_suffix("5").unwrap().as_bytes()).await;
     assert_eq!(answer.status, 400);
-    assert!(answer.body.contains("body: broke off"), "{answer:?}");
+    assert!(answer.body.contains("body: truncated or malformed"), "{answer:?}");
 }
 
-/// Waits for an event like a long poll, and wants to know that its answer was taken.
+/// Waits for an event like a long poll, and requests confirmation that its response was sent.
 #[derive(Clone, Default)]
 struct PollHandler {
     came: Arc<Notify>,
@@ -114,7 +114,7 @@ async fn a_poll_does_not_wait_long_for_a_client_that_may_be_gone() {
     let began = Instant::now();
     assert_eq!(ask(TcpStream::connect(address).await.unwrap(), &poll).await.status, 408);
     assert!(began.elapsed() < Duration::from_secs(5));
-    // A client that goes on sending is waited for.
+    // The poll keeps waiting for a client that has not half-closed.
     let mut patient = TcpStream::connect(address).await.unwrap();
     patient.write_all(&poll).await.unwrap();
     sleep(Duration::from_millis(800)).await;
@@ -124,7 +124,7 @@ async fn a_poll_does_not_wait_long_for_a_client_that_may_be_gone() {
 }
 
 #[tokio::test]
-async fn a_message_counts_as_taken_only_if_the_client_is_still_there() {
+async fn a_message_is_confirmed_only_if_the_client_is_still_connected() {
     for is_there in [true, false] {
         let (handler, address) = waiting().await;
         let mut socket = TcpStream::connect(address).await.unwrap();
@@ -135,7 +135,7 @@ async fn a_message_counts_as_taken_only_if_the_client_is_still_there() {
             handler.came.notify_one();
             assert_eq!(Answer::read(read_to_end(&mut socket).await).body, "message");
         } else {
-            // Its operating system tells this server in the same way that it ended its sending side.
+            // To the server, a full close looks the same as a half-close.
             drop(socket);
             sleep(Duration::from_millis(100)).await;
             handler.came.notify_one();
@@ -147,7 +147,7 @@ async fn a_message_counts_as_taken_only_if_the_client_is_still_there() {
 }
 
 #[tokio::test]
-async fn a_reset_ends_a_poll_at_once() {
+async fn a_reset_cancels_a_poll_immediately() {
     let (handler, address) = waiting().await;
     let mut socket = TcpStream::connect(address).await.unwrap();
     socket.write_all(&wire("GET /m2m/x HTTP/1.1\nHost: h\nFrom: a")).await.unwrap();
@@ -155,7 +155,7 @@ async fn a_reset_ends_a_poll_at_once() {
     socket.set_zero_linger().unwrap();
     drop(socket);
     sleep(Duration::from_millis(100)).await;
-    // Nobody waits for this one any more: the next poll gets it.
+    // No poll is waiting any more, so the next poll gets the message.
     handler.came.notify_one();
     let mut next = TcpStream::connect(address).await.unwrap();
     next.write_all(&wire("GET /m2m/x HTTP/1.1\nHost: h\nFrom: a")).await.unwrap();

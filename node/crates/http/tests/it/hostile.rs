@@ -30,7 +30,7 @@ async fn limited() -> Bench {
 }
 
 #[tokio::test]
-async fn targets_that_are_no_paths() {
+async fn malformed_targets_are_rejected() {
     let bench = Bench::open().await;
     for target in [
         "/m2m/a/../b",
@@ -77,14 +77,14 @@ async fn headers_have_a_limit() {
 }
 
 #[tokio::test]
-async fn bodies_have_a_limit_announced_or_not() {
+async fn the_body_limit_applies_with_or_without_content_length() {
     let bench = limited().await;
     let head = "POST /m2m/containers/c/contentInstances HTTP/1.1\nHost: h\nFrom: a\nContent-Type: text/plain";
     let fits = "x".repeat(1_000);
     let over = "x".repeat(1_001);
     bench.check(&format!("{head}\n\n{fits}"), "201").await;
-    bench.check(&format!("{head}\n\n{over}"), "413\n| STATUS_BAD_REQUEST\n| 1000 octets\n>").await;
-    // The refusal does not wait for the announced body.
+    bench.check(&format!("{head}\n\n{over}"), "413\n| STATUS_BAD_REQUEST\n| 1000 bytes\n>").await;
+    // The rejection does not wait for the declared body.
     bench.check(&format!("{head}\nContent-Length: 99999999999"), "413\n>").await;
     let mut chunked = wire(&format!("{head}\nTransfer-Encoding: chunked"));
     chunked.extend_from_slice(format!("3e8\r\n{fits}\r\n1\r\nx\r\n0\r\n\r\n").as_bytes());
@@ -92,7 +92,7 @@ async fn bodies_have_a_limit_announced_or_not() {
 }
 
 #[tokio::test]
-async fn a_body_has_one_end_and_one_type() {
+async fn ambiguous_body_framing_or_type_is_rejected() {
     let bench = Bench::open().await;
     let head = "POST /m2m/containers/c/contentInstances HTTP/1.1\nHost: h\nFrom: a";
     let plain = "Content-Type: text/plain";
@@ -116,7 +116,7 @@ async fn a_body_has_one_end_and_one_type() {
 }
 
 #[tokio::test]
-async fn a_body_that_trickles_is_given_up() {
+async fn a_stalled_body_times_out() {
     let bench = limited().await;
     let head = "POST /m2m/containers/c/contentInstances HTTP/1.1\nHost: h\nFrom: a\nContent-Type: text/plain";
     let started = Instant::now();
@@ -150,9 +150,9 @@ async fn bodies_share_a_budget() {
 }
 
 #[tokio::test]
-async fn a_connection_that_asks_nothing_is_closed() {
+async fn an_idle_connection_is_closed() {
     let bench = limited().await;
-    // No octets, half a header, half an HTTP/2 preface, a keep-alive connection after its request.
+    // No data, half a header, half an HTTP/2 preface, a keep-alive connection after its request.
     for start in [
         "",
         "GET /m2m HTTP/1.1\r\nHost:",
@@ -194,7 +194,7 @@ async fn connections_have_a_limit_and_the_next_one_waits() {
 }
 
 #[tokio::test]
-async fn a_stop_lets_what_is_in_flight_end() {
+async fn shutdown_lets_in_flight_requests_finish() {
     let mut bench = Bench::open().await;
     let mut idle = TcpStream::connect(bench.address).await.unwrap();
     let mut socket = TcpStream::connect(bench.address).await.unwrap();
@@ -209,7 +209,7 @@ async fn a_stop_lets_what_is_in_flight_end() {
 }
 
 #[tokio::test]
-async fn a_stop_gives_who_asks_all_the_time_a_last_answer() {
+async fn shutdown_gives_a_busy_client_a_last_response() {
     let server = Server {
         config: ServerConfig { last_answers: Duration::from_secs(5), ..ServerConfig::default() },
         ..Server::default()
@@ -230,7 +230,7 @@ async fn a_stop_gives_who_asks_all_the_time_a_last_answer() {
 }
 
 #[tokio::test]
-async fn a_stop_is_bounded() {
+async fn shutdown_is_bounded_by_the_drain_timeout() {
     let server = Server {
         config: ServerConfig { drain_timeout: Duration::from_millis(300), ..ServerConfig::default() },
         ..Server::default()
@@ -245,7 +245,7 @@ async fn a_stop_is_bounded() {
 }
 
 #[tokio::test]
-async fn a_request_with_two_readings_is_refused_after_the_answers_before_it() {
+async fn an_ambiguous_request_is_rejected_after_the_earlier_responses() {
     let bench = Bench::open().await;
     let sound = "GET /m2m/scls HTTP/1.1\r\nHost: h\r\nFrom: a\r\n\r\n";
     let head =
@@ -267,7 +267,7 @@ async fn a_request_with_two_readings_is_refused_after_the_answers_before_it() {
 }
 
 #[tokio::test]
-async fn who_asks_too_often_is_told_when_to_come_again() {
+async fn a_rate_limited_client_gets_retry_after() {
     let rated = |rates| Config { rates, ..Config::new(scl()) };
     let asks = |name: &str| format!("GET /m2m/scls HTTP/1.1\nHost: h\nFrom: {name}");
     let start = async |rates| Bench::start(Server::default(), rated(rates), OpenMode { scl: scl() }).await;
@@ -295,13 +295,13 @@ async fn who_asks_too_often_is_told_when_to_come_again() {
 }
 
 #[tokio::test]
-async fn a_body_slower_than_the_rate_is_given_up_before_its_deadline() {
+async fn a_body_below_the_minimum_rate_is_rejected_before_its_deadline() {
     let config = Config { body_rate_min: 1_000, ..Config::new(scl()) };
     let bench = Bench::start(Server::default(), config, OpenMode { scl: scl() }).await;
     let head = "POST /m2m/containers/c/contentInstances HTTP/1.1\nHost: h\nFrom: a\nContent-Type: text/plain";
-    // It could not end in 30 s.
+    // At the minimum rate, this body would take longer than 30 s.
     bench
-        .check(&format!("{head}\nContent-Length: 40000"), "408\n| slower than 1000 octets a second\n>")
+        .check(&format!("{head}\nContent-Length: 40000"), "408\n| slower than 1000 bytes per second\n>")
         .await;
 }
 
@@ -314,7 +314,7 @@ async fn guarded(config: ServerConfig) -> Bench {
 /// Returns the connection if the server keeps it open after `start` was sent.
 async fn keeps(bench: &Bench, start: &str) -> Option<TcpStream> {
     let mut socket = TcpStream::connect(bench.address).await.unwrap();
-    // It may be reset before that.
+    // The connection may already have been reset.
     let _ = socket.write_all(start.as_bytes()).await;
     let ended = tokio::time::timeout(Duration::from_millis(200), socket.read_u8()).await;
     match ended {
@@ -326,7 +326,7 @@ async fn keeps(bench: &Bench, start: &str) -> Option<TcpStream> {
 const SOUND: &str = "GET /m2m/scls HTTP/1.1\r\nHost: h\r\nFrom: a\r\n\r\n";
 
 #[tokio::test]
-async fn slow_headers_hold_neither_the_listener_nor_their_places() {
+async fn slow_headers_do_not_block_the_listener_and_release_their_slots() {
     let bench = guarded(ServerConfig {
         connections_max: 8,
         source_half_open_max: 4,
@@ -348,7 +348,7 @@ async fn slow_headers_hold_neither_the_listener_nor_their_places() {
     for (socket, status) in slow.iter_mut().zip([0, 408, 408, 408]) {
         assert_eq!(Answer::read(read_to_end(socket).await).status, status);
     }
-    assert!(keeps(&bench, SOUND).await.is_some(), "the places were not given back");
+    assert!(keeps(&bench, SOUND).await.is_some(), "the half-open slots were not released");
 }
 
 /// Returns the 99th percentile of 2,000 sequential requests on one connection.
@@ -395,7 +395,7 @@ async fn two_thousand_slow_sockets_and_an_honest_client() {
 }
 
 #[tokio::test]
-async fn a_source_has_so_many_connections_and_no_more() {
+async fn connections_per_source_are_limited() {
     let bench = guarded(ServerConfig { source_connections_max: 2, ..ServerConfig::default() }).await;
     let first = keeps(&bench, SOUND).await.unwrap();
     let _second = keeps(&bench, SOUND).await.unwrap();
@@ -406,10 +406,10 @@ async fn a_source_has_so_many_connections_and_no_more() {
             return;
         }
     }
-    panic!("a connection that ended counts still");
+    panic!("a closed connection still counts");
 }
 
-/// Returns a frame of HTTP/2.
+/// Returns an HTTP/2 frame.
 fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     let length = u32::try_from(payload.len()).unwrap().to_be_bytes();
     let mut frame = vec![length[1], length[2], length[3], kind, flags];
@@ -418,7 +418,7 @@ fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     frame
 }
 
-/// Sends frames after the preface; true if the server ended the connection.
+/// Sends frames after the preface; true if the server closed the connection.
 async fn flood(bench: &Bench, frames: impl Iterator<Item = Vec<u8>>) -> bool {
     let (mut read, mut write) = TcpStream::connect(bench.address).await.unwrap().into_split();
     let mut start = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
@@ -438,7 +438,7 @@ async fn flood(bench: &Bench, frames: impl Iterator<Item = Vec<u8>>) -> bool {
 }
 
 #[tokio::test]
-async fn floods_of_http2_end_their_connection() {
+async fn http2_floods_close_their_connection() {
     let bench = guarded(ServerConfig::default()).await;
     // GET http://h/ ; all fields but the authority are in the static table.
     let headers = [0x82, 0x84, 0x86, 0x41, 1, b'h'];

@@ -154,7 +154,7 @@ async fn a_long_listing_is_one_document_in_chunks() {
 }
 
 #[tokio::test]
-async fn a_listing_that_breaks_off_never_looks_like_a_whole_one() {
+async fn an_aborted_listing_never_looks_complete() {
     let long = Long { broken_at: Some(3), ..Long::of(10, 20) };
     let address = start(&long, ServerConfig::default()).await;
     for format in [Format::Xml, Format::Json] {
@@ -171,7 +171,7 @@ async fn a_listing_that_breaks_off_never_looks_like_a_whole_one() {
 }
 
 #[tokio::test]
-async fn pages_are_asked_for_as_the_reader_takes_them_and_one_who_reads_nothing_is_let_go() {
+async fn pages_are_fetched_on_demand_and_a_stalled_reader_is_disconnected() {
     // 1 GiB in pages of about 100 KB.
     let long = Long::of(10_000, 1_000);
     let config = ServerConfig { idle_timeout: Duration::from_millis(1_500), ..ServerConfig::default() };
@@ -186,18 +186,18 @@ async fn pages_are_asked_for_as_the_reader_takes_them_and_one_who_reads_nothing_
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(20), settled).await.expect("it asks on and on");
+    tokio::time::timeout(Duration::from_secs(20), settled).await.expect("page requests stop when the reader stalls");
     // The content of the kernel's buffers, and one page.
     assert!(long.asked() < 200, "{} pages for a reader who stopped", long.asked());
     let broken = async {
         while socket.read(&mut some).await.is_ok_and(|length| length > 0) {
-            // Reads less than the rest, in the time in which no further page was requested.
+            // Drains the buffered data until the connection closes.
         }
     };
     tokio::time::sleep(Duration::from_millis(8_000)).await;
     let asked = long.asked();
     tokio::time::timeout(Duration::from_secs(20), broken).await.expect("the connection was closed");
-    assert_eq!(long.asked(), asked, "nothing is asked for a connection that was let go");
+    assert_eq!(long.asked(), asked, "no page is fetched for a closed connection");
 }
 
 #[tokio::test]

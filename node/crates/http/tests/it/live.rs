@@ -29,7 +29,7 @@ const GET: &str = "GET /m2m/containers/c/readings";
 const HEAD: &str = "HTTP/1.1\nHost: h\nFrom: /m2m/applications/a\nAccept: text/event-stream";
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Answers by the name of the container. The stream of `quiet` has no event and no end.
+/// Responds according to the container name. The stream of `quiet` has no events and never ends.
 pub(crate) async fn watch(
     fake: &Fake,
     request: &RequestPrimitive,
@@ -80,7 +80,7 @@ pub(crate) async fn watch(
 }
 
 #[tokio::test]
-async fn an_event_has_the_readings_of_an_instance_and_the_id_to_go_on_from() {
+async fn an_event_has_the_readings_of_an_instance_and_the_id_to_resume_from() {
     let bench = Bench::open().await;
     let headers = "content-type: text/event-stream\nx-accel-buffering: no\n!content-encoding\n!content-length\n\
                    cache-control: private, no-cache, no-transform";
@@ -102,7 +102,7 @@ async fn an_event_has_the_readings_of_an_instance_and_the_id_to_go_on_from() {
     }
     let instances = format!("GET /m2m/containers/c/contentInstances {HEAD}");
     bench.check(&instances, "200\n| id: 10-2\n| data: {\"contentInstance\":{\"creationTime\"").await;
-    // A browser that connects again names the last event, others can do it in the address.
+    // A reconnecting browser sends the last event id in a header; other clients can use the query.
     bench.check(&format!("{GET}?lastEventId=ff-1 {HEAD}"), "200\n| id: ff-2").await;
     bench.check(&format!("{GET}?lastEventId=ff-1 {HEAD}\nLast-Event-ID: ff-9"), "200\n| id: ff-a").await;
 }
@@ -130,20 +130,20 @@ async fn only_clients_that_prefer_events_get_them() {
 }
 
 #[tokio::test]
-async fn a_request_without_a_stream_is_answered_as_any_other() {
+async fn a_request_that_opens_no_stream_gets_an_ordinary_response() {
     let bench = Bench::open().await;
     let busy = format!("GET /m2m/containers/busy/readings {HEAD}");
     bench.check(&busy, "503\nretry-after: 5\ncontent-type: application/json").await;
     bench.check(&format!("GET /m2m/containers/hidden/readings {HEAD}"), "404\n| no such resource").await;
     for (query, info) in [
-        ("since=7d", "since: no parameter of a live stream"),
-        ("lastEventId=latest", "lastEventId: no id that an event of this stream had"),
-        ("newest=0", "newest: no number from 1"),
+        ("since=7d", "since: unknown parameter for a live stream"),
+        ("lastEventId=latest", "lastEventId: not a valid event id for this stream"),
+        ("newest=0", "newest: invalid number \\\"0\\\"; expected a positive integer"),
     ] {
         let expected = format!("400\ncontent-type: application/json\n| {info}");
         bench.check(&format!("{GET}?{query} {HEAD}"), &expected).await;
     }
-    bench.check(&format!("{GET} {HEAD}\nLast-Event-ID: 5"), "400\n| Last-Event-ID: no id").await;
+    bench.check(&format!("{GET} {HEAD}\nLast-Event-ID: 5"), "400\n| Last-Event-ID: not a valid event id").await;
     bench
         .check(
             &format!("HEAD /m2m/containers/quiet/readings {HEAD}"),
@@ -155,7 +155,7 @@ async fn a_request_without_a_stream_is_answered_as_any_other() {
 }
 
 #[tokio::test]
-async fn a_stream_says_why_it_ends_unless_it_breaks() {
+async fn a_stream_reports_why_it_closes_unless_it_fails() {
     let bench = Bench::open().await;
     let get = |container: &str| wire(&format!("GET /m2m/containers/{container}/readings {HEAD}"));
     let answer = Answer::read(bench.raw(&get("deleted")).await);
@@ -165,7 +165,7 @@ async fn a_stream_says_why_it_ends_unless_it_breaks() {
     assert!(answer.status == 200 && !answer.body.ends_with("0\r\n\r\n"), "{answer:?}");
 }
 
-/// Accepts everybody until it is told otherwise.
+/// Accepts every client until the flag is set.
 struct Revocable(Arc<AtomicBool>);
 
 impl Identity for Revocable {
@@ -193,7 +193,7 @@ async fn open_quiet(bench: &Bench) -> TcpStream {
 }
 
 #[tokio::test]
-async fn a_quiet_stream_ends_with_its_credentials_or_its_client() {
+async fn a_quiet_stream_closes_on_revocation_or_disconnect() {
     let revoked = Arc::new(AtomicBool::new(false));
     let config = Config { comment_interval: Duration::from_millis(50), ..Config::new(scl()) };
     let bench = Bench::start(Server::default(), config, Revocable(Arc::clone(&revoked))).await;

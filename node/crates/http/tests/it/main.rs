@@ -1,6 +1,6 @@
 //! Tests of the HTTP binding over a loopback port: raw requests as data, and a fake tree behind it.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests, too")]
+#![allow(clippy::unwrap_used, reason = "test helpers may unwrap")]
 
 mod bench;
 

@@ -1,4 +1,5 @@
-//! The mapping of docs/standard/bindings.md 2 to 4: from requests to primitives, and from answers to responses.
+//! The mapping of docs/standard/bindings.md 2 to 4: from HTTP requests to primitives, and from primitives to HTTP
+//! responses.
 
 use crate::bench::{Answer, Bench, scl, wire};
 use banyan_http::{Config, Server, identity::OpenMode};
@@ -116,7 +117,7 @@ async fn head_is_a_get_without_the_body() {
             "200\ncontent-type: application/xml\n|\n> Retrieve /applications/a by /m2m/applications/a: no body",
         )
         .await;
-    // A GET there would take a notify.
+    // A GET there would consume a notification.
     let poll = "/m2m/applications/a/notificationChannels/c/poll";
     bench.check(&format!("HEAD {poll} HTTP/1.1\nHost: h\nFrom: a"), "405\nallow: GET\n>").await;
 }
@@ -140,8 +141,8 @@ async fn the_address_is_read_from_request_uri_and_host() {
 }
 
 #[tokio::test]
-async fn what_is_told_of_this_scl_is_where_it_was_reached() {
-    // The client cannot tell the scheme in front of a TLS proxy; the operator's setting does.
+async fn reached_at_is_the_public_uri_or_the_authority_of_the_request() {
+    // Behind a TLS proxy the request does not show the scheme; the operator's setting does.
     let public = "https://public.example.net";
     for (authorities, public_uri, line, expected) in [
         (&[][..], None, "GET /m2m/scls HTTP/1.1\nHost: h:1", Some("http://h:1")),
@@ -169,7 +170,7 @@ async fn what_is_told_of_this_scl_is_where_it_was_reached() {
 }
 
 #[tokio::test]
-async fn a_location_is_https_where_something_before_the_edge_ends_tls() {
+async fn a_location_is_https_behind_a_proxy_that_terminates_tls() {
     let mut config = Config::new(banyan_model::Scl { authorities: Vec::new(), ..scl() });
     config.public_uri = Some("https://public.example.net".to_owned());
     let bench = Bench::start(Server::default(), config, OpenMode { scl: scl() }).await;
@@ -242,7 +243,7 @@ async fn formats_are_negotiated() {
             "406\ncontent-type: application/xml\n| STATUS_NOT_ACCEPTABLE\n| Accept\n>",
         )
         .await;
-    // A write is refused before it is carried out.
+    // A write is rejected before it is executed.
     bench
         .check(
             &format!(
@@ -251,7 +252,7 @@ async fn formats_are_negotiated() {
             "406\ncontent-type: application/json\n| STATUS_NOT_ACCEPTABLE\n>",
         )
         .await;
-    // A request that is answered without a body is carried out, whatever is acceptable.
+    // A request whose response has no body is executed regardless of Accept.
     bench
         .check(
             &format!("DELETE /m2m/applications/a {head}\nAccept: image/png"),
@@ -300,7 +301,7 @@ async fn content_travels_raw() {
             "406\n| image/png",
         )
         .await;
-    // Let through because the path could lead to content, which it did not.
+    // Passes the early Accept check because the path could lead to content, which it does not.
     bench
         .check(
             &format!("GET /m2m/containers/content/latest {head}\nAccept: text/plain"),
@@ -340,7 +341,7 @@ async fn attributes_are_addressed_by_their_element() {
 }
 
 #[tokio::test]
-async fn what_is_wrong_with_a_body_is_the_trees_to_refuse() {
+async fn a_malformed_body_is_passed_to_the_tree_to_reject() {
     let bench = Bench::open().await;
     let head = "HTTP/1.1\nHost: h\nFrom: a";
     bench
@@ -370,13 +371,13 @@ async fn what_is_wrong_with_a_body_is_the_trees_to_refuse() {
     bench
         .check(
             &format!("GET /m2m/containers/c/contentInstances?metaDataOnly=perhaps {head}"),
-            "400\n| metaDataOnly: not an xsd:boolean\n> Retrieve /containers/c/contentInstances by /m2m/applications/a: no body",
+            "400\n| metaDataOnly: invalid boolean\n| perhaps\n| expected true or false\n> Retrieve /containers/c/contentInstances by /m2m/applications/a: no body",
         )
         .await;
 }
 
 #[tokio::test]
-async fn query_and_conditions_travel_along() {
+async fn query_and_conditions_reach_the_primitive() {
     let bench = Bench::open().await;
     let request =
         "GET /m2m/containers/c?searchString=a&searchString=b&createdSince=2013-05-31T12:00:00Z&x=y HTTP/1.1
@@ -401,7 +402,7 @@ async fn query_and_conditions_travel_along() {
 }
 
 #[tokio::test]
-async fn a_tag_is_of_a_representation_and_means_its_resource() {
+async fn an_etag_is_per_format_for_reads_and_per_resource_for_writes() {
     let bench = Bench::open().await;
     let head = "HTTP/1.1\nHost: h\nFrom: a";
     let json = format!("GET /m2m/containers/c {head}\nAccept: application/json");
@@ -426,7 +427,7 @@ async fn a_tag_is_of_a_representation_and_means_its_resource() {
 }
 
 #[tokio::test]
-async fn a_delete_of_an_entry_without_a_name_is_not_one_of_the_list() {
+async fn deleting_an_entry_with_an_empty_name_does_not_delete_the_list() {
     let bench = Bench::open().await;
     let head = "HTTP/1.1\nHost: h\nFrom: a";
     bench.check(&format!("DELETE /m2m/containers/c/searchStrings/ {head}"), "400\n| targetID\n>").await;
@@ -485,7 +486,7 @@ fn every_status_has_its_http_status() {
         (S::BadGateway, 502),
         (S::ServiceUnavailable, 503),
         (S::GatewayTimeout, 504),
-        // Used only inside notify; if it got here, the resource would be gone.
+        // Used only in notifications; as a response it would mean that the resource is gone.
         (S::Expired, 404),
     ] {
         assert_eq!(http_status(status).as_u16(), expected, "{status:?}");
@@ -569,7 +570,7 @@ async fn a_correlation_id_and_a_contact_are_read() {
 }
 
 #[tokio::test]
-async fn asynchronous_headers_that_mean_nothing_are_refused() {
+async fn invalid_asynchronous_headers_are_rejected() {
     let bench = Bench::open().await;
     let id = "X-etsi-correlationID: 1";
     let long = format!("X-etsi-correlationID: {}", "9".repeat(129));
@@ -578,7 +579,7 @@ async fn asynchronous_headers_that_mean_nothing_are_refused() {
         ("X-etsi-correlationID:".to_owned(), "X-etsi-correlationID: empty, or not visible ASCII"),
         ("X-etsi-correlationID: 1 2".to_owned(), "X-etsi-correlationID: empty, or not visible ASCII"),
         ("X-etsi-correlationID: \u{e9}".to_owned(), "X-etsi-correlationID: empty, or not visible ASCII"),
-        (long, "X-etsi-correlationID: longer than 128 octets"),
+        (long, "X-etsi-correlationID: longer than 128 bytes"),
         ("X-etsi-contactURI: http://c/x".to_owned(), "X-etsi-correlationID: missing"),
         (
             format!("{id}\nX-etsi-contactURI: http://c/x\nX-etsi-contactURI: http://c/x"),
@@ -599,7 +600,7 @@ async fn asynchronous_headers_that_mean_nothing_are_refused() {
 }
 
 #[tokio::test]
-async fn an_accepted_request_is_answered_without_a_body() {
+async fn an_accepted_request_gets_a_response_without_a_body() {
     let bench = Bench::open().await;
     let head = "DELETE /m2m/applications/later HTTP/1.1\nHost: h\nFrom: a\nX-etsi-correlationID: 1";
     bench

@@ -1,4 +1,4 @@
-//! The client, and the failures that it distinguishes when no answer arrives.
+//! The client, and the failures that it distinguishes when no response arrives.
 
 use banyan_http::{Client, ClientConfig, Reach, Response, SendError, Server, Service};
 use banyan_net::Peer;
@@ -17,7 +17,7 @@ use tokio::{
     net::TcpListener,
 };
 
-/// Echoes bodies, counts connections; `/silent` never answers, `/large` answers 2,000 octets.
+/// Echoes bodies and counts connections; `/silent` never responds, `/large` returns 2,000 bytes.
 #[derive(Default)]
 struct Echo {
     peers: Mutex<BTreeSet<SocketAddr>>,
@@ -50,7 +50,7 @@ async fn post(client: &Client, uri: &str, body: &'static str) -> Result<Bytes, S
 }
 
 #[tokio::test]
-async fn requests_in_turn_share_a_connection() {
+async fn sequential_requests_share_a_connection() {
     let (base, echo) = start().await;
     let client = Client::new(ClientConfig::default());
     for body in ["one", "two", "three"] {
@@ -60,7 +60,7 @@ async fn requests_in_turn_share_a_connection() {
 }
 
 #[tokio::test]
-async fn failures_are_told_apart() {
+async fn failures_are_distinguished() {
     let (base, _) = start().await;
     let client = Client::new(ClientConfig { answer_bytes_max: 1_000, ..ClientConfig::default() });
     let failed = async |uri: String| post(&client, &uri, "x").await.unwrap_err();
@@ -79,7 +79,7 @@ async fn failures_are_told_apart() {
 }
 
 #[tokio::test]
-async fn out_of_reach_is_not_called() {
+async fn a_disallowed_address_is_not_contacted() {
     let (base, echo) = start().await;
     let client = Client::new(ClientConfig { reach: Reach::Routable, ..ClientConfig::default() });
     for uri in [
@@ -88,13 +88,13 @@ async fn out_of_reach_is_not_called() {
         base.replace("127.0.0.1", "[::ffff:127.0.0.1]"),
     ] {
         let refused = post(&client, &uri, "x").await.unwrap_err().to_string();
-        assert!(refused.contains("no address that may be reached"), "{refused}");
+        assert!(refused.contains("no address that is allowed"), "{refused}");
     }
     assert!(echo.peers.lock().unwrap().is_empty());
 }
 
 #[test]
-fn addresses_at_which_machines_find_their_credentials_are_called_only_if_all_are() {
+fn cloud_metadata_addresses_are_allowed_only_with_reach_any() {
     let calls = |reach, uri: &str| {
         let client = Client::new(ClientConfig { reach, ..ClientConfig::default() });
         client.never_calls(uri).is_none()
@@ -112,7 +112,7 @@ fn addresses_at_which_machines_find_their_credentials_are_called_only_if_all_are
 }
 
 #[tokio::test]
-async fn a_listener_of_our_own_is_not_called() {
+async fn a_listener_of_this_process_is_not_contacted() {
     let (base, echo) = start().await;
     let address: SocketAddr = base.trim_start_matches("http://").parse().unwrap();
     let everywhere = SocketAddr::from(([0, 0, 0, 0], address.port()));
@@ -120,7 +120,7 @@ async fn a_listener_of_our_own_is_not_called() {
         let client = Client::new(ClientConfig { never: vec![never], ..ClientConfig::default() });
         for uri in [base.clone(), base.replace("127.0.0.1", "localhost")] {
             let refused = post(&client, &uri, "x").await.unwrap_err().to_string();
-            assert!(refused.contains("no address that may be reached"), "{refused}");
+            assert!(refused.contains("no address that is allowed"), "{refused}");
         }
     }
     assert!(echo.peers.lock().unwrap().is_empty());
@@ -129,7 +129,7 @@ async fn a_listener_of_our_own_is_not_called() {
     assert_eq!(post(&client, &base, "x").await.unwrap(), "x");
 }
 
-/// Starts a listener that sends this to every connection, then falls silent or closes it.
+/// Starts a listener that sends a fixed response on every connection, then keeps it open or closes it.
 async fn answering(answer: &'static str, closes: bool) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let base = format!("http://{}", listener.local_addr().unwrap());
@@ -148,7 +148,7 @@ async fn answering(answer: &'static str, closes: bool) -> String {
 }
 
 #[tokio::test]
-async fn a_head_is_an_answer_whatever_its_body_is() {
+async fn send_for_head_succeeds_regardless_of_the_body() {
     let (base, echo) = start().await;
     let client = Client::new(ClientConfig { answer_bytes_max: 1_000, ..ClientConfig::default() });
     let status = async |uri: String| {
@@ -172,7 +172,7 @@ async fn a_head_is_an_answer_whatever_its_body_is() {
 }
 
 #[tokio::test]
-async fn an_answer_may_end_with_its_status_line() {
+async fn a_response_may_end_with_its_status_line() {
     let client = Client::new(ClientConfig::default());
     let status = async |answer: &'static str| {
         let request = Request::post(answering(answer, true).await).body(Bytes::from_static(b"x")).unwrap();
@@ -188,7 +188,7 @@ async fn an_answer_may_end_with_its_status_line() {
     ] {
         assert_eq!(status(whole).await.expect(whole), 200);
     }
-    // Whoever needs more than the status of an answer gets no part of it for the whole.
+    // A caller that needs more than the status must not mistake a truncated response for a complete one.
     for (answer, is_whole) in [("HTTP/1.1 200 OK\r\n", true), ("HTTP/1.1 200 OK\r\nETag: x\r\n", false)] {
         let sent = post(&client, &answering(answer, true).await, "x").await;
         assert!(
@@ -202,7 +202,7 @@ async fn an_answer_may_end_with_its_status_line() {
 }
 
 #[tokio::test]
-async fn headers_are_written_and_read_as_devices_know_them() {
+async fn headers_are_written_and_read_as_devices_expect() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let uri = format!("http://{}/", listener.local_addr().unwrap());
     let device = tokio::spawn(async move {

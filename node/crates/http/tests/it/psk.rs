@@ -38,7 +38,7 @@ pub(crate) fn kmr() -> Key {
     Key::new([0x5A; 32])
 }
 
-/// Knows the keys that it is given; the look-up of `slow` waits until the gate opens.
+/// Holds a fixed set of keys; the lookup of `slow` waits until the gate opens.
 #[derive(Clone)]
 pub(crate) struct Keys {
     known: Arc<BTreeMap<Vec<u8>, (M2mNodeId, Key)>>,
@@ -116,7 +116,7 @@ fn connector(tls_1_3: bool, suites: &[&'static str]) -> PskConnector {
 }
 
 #[tokio::test]
-async fn every_suite_makes_one_secret_of_one_key() {
+async fn every_suite_derives_the_same_secret_at_both_ends() {
     let mut bench = Bench::start(PskConfig { legacy: true }).await;
     let of_1_2 = SUITES.iter().chain([&LEGACY_SUITE]).map(|suite| (connector(false, &[suite]), *suite));
     let offers = of_1_2.chain([
@@ -155,11 +155,11 @@ async fn every_suite_makes_one_secret_of_one_key() {
     let count = secrets.len();
     secrets.sort_unstable();
     secrets.dedup();
-    assert_eq!(secrets.len(), count, "each handshake makes its own");
+    assert_eq!(secrets.len(), count, "each handshake derives a new secret");
 }
 
 #[tokio::test]
-async fn the_legacy_suite_is_there_only_where_it_is_wanted() {
+async fn the_legacy_suite_is_disabled_by_default() {
     let mut bench = Bench::start(PskConfig::default()).await;
     let legacy = connector(false, &[LEGACY_SUITE]);
     assert!(legacy.connect(bench.socket().await, IDENTITY.as_bytes(), &kmr()).await.is_err());
@@ -167,7 +167,7 @@ async fn the_legacy_suite_is_there_only_where_it_is_wanted() {
 }
 
 #[tokio::test]
-async fn an_identity_that_openssl_cannot_send_is_refused_before() {
+async fn an_identity_that_openssl_cannot_send_is_rejected_before_the_handshake() {
     let bench = Bench::start(PskConfig::default()).await;
     for identity in [b"".as_slice(), b"a\0b", &[b'a'; 129]] {
         let refused = connector(true, SUITES).connect(bench.socket().await, identity, &kmr()).await;
@@ -176,7 +176,7 @@ async fn an_identity_that_openssl_cannot_send_is_refused_before() {
 }
 
 #[tokio::test]
-async fn a_client_that_sends_nothing_more_gets_its_answer() {
+async fn a_half_closed_client_gets_its_response() {
     let channel = Arc::new(Psk::new(Keys::new(), PskConfig::default()).unwrap());
     let server = Server { channel, ..Server::default() };
     let bench = bench::Bench::start(server, Config::new(scl()), OpenMode { scl: scl() }).await;
@@ -247,10 +247,10 @@ async fn a_wrong_key_and_an_unknown_identity_look_the_same() {
     }
 }
 
-/// Failures are reported after a fixed time, whatever the cause and the duration of the look-up. Success is not
+/// Failures are reported after a fixed delay, regardless of the cause and the duration of the lookup. Success is not
 /// delayed.
 #[tokio::test]
-async fn a_failure_is_told_no_sooner_than_a_fixed_time() {
+async fn a_failure_is_reported_only_after_a_fixed_delay() {
     const FAILED_AFTER: Duration = Duration::from_millis(50);
     let mut bench = Bench::start(PskConfig::default()).await;
     let wrong = Key::new([1; 32]);
@@ -277,7 +277,7 @@ async fn a_failure_is_told_no_sooner_than_a_fixed_time() {
 
 /// docs/standard/security.md 8, test 5.
 #[tokio::test]
-async fn a_slow_look_up_holds_up_nobody_else() {
+async fn a_slow_lookup_does_not_block_other_handshakes() {
     let mut bench = Bench::start(PskConfig::default()).await;
     for tls_1_3 in [false, true] {
         let slow_socket = bench.socket().await;
@@ -301,9 +301,9 @@ async fn a_slow_look_up_holds_up_nobody_else() {
     }
 }
 
-/// The server's time limit drops the future, and the handshake leaves nothing behind.
+/// The server's timeout drops the future, and the handshake leaks nothing.
 #[tokio::test]
-async fn a_handshake_that_is_given_up_leaves_nothing() {
+async fn a_canceled_handshake_leaks_nothing() {
     let keys = Keys::new();
     let channel = Psk::new(keys.clone(), PskConfig::default()).unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -316,19 +316,19 @@ async fn a_handshake_that_is_given_up_leaves_nothing() {
     let (socket, peer) = listener.accept().await.unwrap();
     let mut handshake = channel.accept(socket, peer);
     tokio::select! {
-        _ = &mut handshake => panic!("nobody answered"),
+        _ = &mut handshake => panic!("the handshake finished although the lookup is blocked"),
         () = async { while keys.asked.load(Ordering::SeqCst) == 0 { tokio::task::yield_now().await } } => {}
     }
     drop(handshake);
     assert!(client.await.unwrap(), "the connection is closed");
     assert_eq!(Arc::strong_count(&keys.known), before);
-    // No look-up waits at the gate.
+    // No lookup is waiting at the gate.
     keys.gate.add_permits(1);
     assert_eq!(keys.gate.available_permits(), 1);
 }
 
 #[tokio::test]
-async fn what_is_no_handshake_is_closed() {
+async fn an_invalid_handshake_closes_the_connection() {
     let mut bench = Bench::start(PskConfig::default()).await;
     let endless = vec![0; 70 << 10];
     let mut messages = vec![22, 3, 1, 64, 0, 1, 0, 255, 255];

@@ -1,4 +1,4 @@
-//! Readings over HTTP: what may be sent to a container, and the formats in which it answers.
+//! Readings over HTTP: what may be sent to a container, and the response formats.
 
 use crate::bench::{Answer, Bench, wire};
 use banyan_model::{
@@ -23,7 +23,7 @@ fn time(text: &str) -> Timestamp {
 }
 
 #[tokio::test]
-async fn a_batch_is_stored_as_it_came_and_the_answer_says_what_was_found() {
+async fn a_batch_is_stored_unchanged_and_the_response_summarizes_it() {
     let bench = Bench::open().await;
     let to = "> Create /containers/c/readings by /m2m/applications/a: contentInstance content=text";
     // A value alone has the time at which the instance was created.
@@ -57,12 +57,12 @@ async fn a_batch_is_stored_as_it_came_and_the_answer_says_what_was_found() {
 }
 
 #[tokio::test]
-async fn time_and_zone_may_stand_in_the_query() {
+async fn time_and_zone_may_be_given_in_the_query() {
     let bench = Bench::open().await;
     let typed = "Content-Type: text/csv";
     bench.check(&format!("{POST}?time=2025-12-23T01:00:00+01:00 {HEAD}\n{typed}\n\n21.5"), "201").await;
     let midnight = time("2025-12-23T00:00:00Z");
-    assert_eq!(span(&bench), None, "a value is no table");
+    assert_eq!(span(&bench), None, "a single value is not a CSV batch");
     bench
         .check(
             &format!("{POST}?time=2025-12-23T01:00:00+01:00 {HEAD}\nContent-Type: text/plain\n\n21.5"),
@@ -75,8 +75,8 @@ async fn time_and_zone_may_stand_in_the_query() {
     bench.check(&format!("{POST}?zone=+01:00 {HEAD}\n{typed}\n\n{table}"), "201\n| \"readings\":2").await;
     assert_eq!(span(&bench).map(|span| span.first), Some(midnight));
     for (query, info) in [
-        ("tiem=2025-12-23", "tiem: no parameter; there are time and zone"),
-        ("zone=Europe/Berlin", "zone: no zone, such as"),
+        ("tiem=2025-12-23", "tiem: unknown parameter; expected time or zone"),
+        ("zone=Europe/Berlin", "zone: invalid time zone \\\"Europe/Berlin\\\"; expected an offset such as"),
         ("time=2099-01-01", "time: more than a day ahead"),
     ] {
         bench
@@ -89,7 +89,7 @@ async fn time_and_zone_may_stand_in_the_query() {
 }
 
 #[tokio::test]
-async fn bad_input_is_refused_with_its_place() {
+async fn invalid_input_is_rejected_with_its_position() {
     let bench = Bench::open().await;
     let many = format!("[{}5]", "5,".repeat(10_000));
     for (media_type, content, status, info) in [
@@ -119,7 +119,7 @@ async fn bad_input_is_refused_with_its_place() {
 }
 
 #[tokio::test]
-async fn a_container_takes_values_and_no_documents() {
+async fn a_container_stores_values_but_not_documents_as_readings() {
     let bench = Bench::open().await;
     let post = |body: &str| {
         format!("POST /m2m/applications/a/containers/c {HEAD}\nContent-Type: application/json\n\n{body}")
@@ -132,13 +132,13 @@ async fn a_container_takes_values_and_no_documents() {
     let to = "> Create /applications/a/containers/c by /m2m/applications/a:";
     bench.check(&post(r#"{"container":{"id":"x"}}"#), &format!("201\n{to} container id=x")).await;
     bench.check(&post(r#"{"contentInstace":{}}"#), &format!("400\n{to} malformed BadRequest")).await;
-    // An application's own resources are its own.
+    // The application serves its own resources, so this path is not a container.
     let own = format!("POST /m2m/applications/a/x/containers/c {HEAD}\nContent-Type: text/plain\n\n5");
     bench.check(&own, "415").await;
 }
 
 #[tokio::test]
-async fn times_count_however_a_value_was_stored() {
+async fn reading_times_are_recorded_however_a_value_is_stored() {
     let bench = Bench::open().await;
     let post = format!("POST /m2m/containers/c/contentInstances {HEAD}");
     let moment = Some(MeasuredSpan::at(time("2025-12-23T00:00:00Z")));
@@ -151,13 +151,13 @@ async fn times_count_however_a_value_was_stored() {
     );
     bench.check(&format!("{post}\nContent-Type: application/json\n\n{document}"), "201").await;
     assert_eq!(span(&bench), moment);
-    // As before, such content is stored even if it is wrong.
+    // At contentInstances, content is stored even if it is not a valid batch.
     bench.check(&format!("{post}\nContent-Type: text/csv\n\ntime,a\nnoon,1\n"), "201").await;
     assert_eq!(span(&bench), None);
 }
 
 #[tokio::test]
-async fn readings_come_in_the_format_that_the_client_asks_for() {
+async fn readings_are_returned_in_the_requested_format() {
     let bench = Bench::open().await;
     let json = "application/json\n| {\"time\":\"2026-12-23T12:00:00Z\",\"name\":\"power\",\"value\":21.50,\"unit\":\"kW\"}";
     let csv = "text/csv; charset=utf-8\n| 2026-12-23T12:00:00Z,power,21.50,kW";
@@ -189,12 +189,12 @@ async fn readings_come_in_the_format_that_the_client_asks_for() {
     let file = "200\ncontent-disposition: attachment; filename*=UTF-8''c.csv";
     bench.check(&format!("{GET}?format=excel {HEAD}"), file).await;
     for (query, accept, expected) in [
-        ("", "image/png", "406\n| Accept: none of application/json, text/csv"),
-        ("?format=xls", "*/*", "400\n| format: no format; there are json, csv, jsonl, senml, excel"),
+        ("", "image/png", "406\n| Accept: must allow one of application/json, text/csv"),
+        ("?format=xls", "*/*", "400\n| format: unknown format; expected one of json, csv, jsonl, senml, excel"),
         (
             "?createdAfter=2026-12-23",
             "*/*",
-            "400\ncontent-type: application/json\n| createdAfter: no parameter",
+            "400\ncontent-type: application/json\n| createdAfter: unknown parameter",
         ),
     ] {
         bench.check(&format!("{GET}{query} {HEAD}\nAccept: {accept}"), expected).await;
@@ -202,7 +202,7 @@ async fn readings_come_in_the_format_that_the_client_asks_for() {
 }
 
 #[tokio::test]
-async fn a_long_answer_is_written_as_it_comes_and_a_broken_one_does_not_end() {
+async fn a_long_response_is_streamed_and_a_failed_one_is_aborted() {
     let bench = Bench::open().await;
     let get = |container: &str| wire(&format!("GET /m2m/containers/{container}/readings?format=csv {HEAD}"));
     let answer = Answer::read(bench.raw(&get("long")).await);
@@ -215,7 +215,7 @@ async fn a_long_answer_is_written_as_it_comes_and_a_broken_one_does_not_end() {
 }
 
 #[tokio::test]
-async fn the_next_lines_have_an_address() {
+async fn a_link_header_points_to_the_next_page() {
     let bench = Bench::open().await;
     let next = "since=2026-12-23T12:15:00Z&skip=2";
     bench

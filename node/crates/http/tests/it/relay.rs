@@ -1,5 +1,5 @@
-//! Requests that are passed on to another SCL or an application over real sockets: the called address, the forwarded
-//! request, and the answer that the requester gets (docs/standard/procedures.md 12, 13).
+//! Requests that are forwarded to another SCL or an application over real sockets: the address that is contacted, the
+//! forwarded request, and the response that the requester gets (docs/standard/procedures.md 12, 13).
 
 use crate::bench::{Answer, read_to_end, scl, wire};
 use banyan_http::{
@@ -32,7 +32,7 @@ struct Got {
     body: Bytes,
 }
 
-/// The other side: `silent` never answers, `large` answers 2,000 octets, everything else is CREATED.
+/// The remote side: `silent` never responds, `large` returns 2,000 bytes, everything else is CREATED.
 #[derive(Default)]
 struct Far {
     got: Mutex<Vec<Got>>,
@@ -108,7 +108,7 @@ struct World {
 }
 
 impl World {
-    /// Starts an SCL for the authority `nscl:8080` that passes on at most `room` requests at once.
+    /// Starts an SCL for the authority `nscl:8080` that forwards at most `room` requests concurrently.
     async fn start(room: usize) -> World {
         let far = Arc::new(Far::default());
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -173,7 +173,7 @@ async fn another_scl_is_named_in_four_ways() {
 }
 
 #[tokio::test]
-async fn the_other_side_is_told_who_asks_and_through_whom_and_nothing_of_the_hop() {
+async fn a_forwarded_request_has_from_and_via_but_no_credentials_or_unknown_headers() {
     let world = World::start(8).await;
     let said = "From: /m2m/applications/a\nVia: 1.1 gscl-2\nContent-Type: application/json\nAccept: application/json\n\
                 If-Match: \"e0\"\nX-etsi-rcat: 3\nX-etsi-groupRequestIdentifier: 0A\n\
@@ -204,7 +204,7 @@ async fn the_other_side_is_told_who_asks_and_through_whom_and_nothing_of_the_hop
 }
 
 #[tokio::test]
-async fn a_request_without_a_body_says_so_to_the_other_side() {
+async fn a_forwarded_write_without_a_body_has_content_length_zero() {
     let world = World::start(8).await;
     for (verb, length) in [("POST", Some("0")), ("PUT", Some("0")), ("GET", None)] {
         let request = format!("{verb} /m2m/x HTTP/1.1\nHost: gw.example.net\nFrom: a");
@@ -214,7 +214,7 @@ async fn a_request_without_a_body_says_so_to_the_other_side() {
 }
 
 #[tokio::test]
-async fn one_that_tolerates_a_delay_is_given_to_be_stored_and_not_passed_on() {
+async fn a_request_that_tolerates_a_delay_is_stored_and_not_forwarded() {
     let world = World::start(8).await;
     let request = "GET /m2m/x HTTP/1.1\nHost: gw.example.net\nFrom: a\nX-etsi-trpdt: PT10M";
     assert_eq!(world.ask(request).await.status, 204);
@@ -223,7 +223,7 @@ async fn one_that_tolerates_a_delay_is_given_to_be_stored_and_not_passed_on() {
 }
 
 #[tokio::test]
-async fn an_answer_comes_back_as_it_is_without_what_is_between_the_two() {
+async fn a_response_is_returned_unchanged_except_for_unlisted_headers() {
     let world = World::start(8).await;
     let answer = world.ask("DELETE /m2m/containers/c HTTP/1.1\nHost: gw.example.net\nFrom: a").await;
     assert_eq!((answer.status, answer.body.as_str()), (201, r#"{"container":{"id":"c"}}"#));
@@ -260,7 +260,7 @@ async fn a_request_below_an_application_goes_to_the_application() {
 }
 
 #[tokio::test]
-async fn what_cannot_go_on_is_refused_and_nothing_is_sent() {
+async fn a_request_that_cannot_be_forwarded_is_rejected_and_nothing_is_sent() {
     let world = World::start(8).await;
     let body = "x".repeat(101);
     for (request, status, named) in [
@@ -282,7 +282,7 @@ async fn what_cannot_go_on_is_refused_and_nothing_is_sent() {
                 "POST /m2m/x HTTP/1.1\nHost: gw.example.net\nFrom: a\nContent-Type: text/plain\n\n{body}"
             ),
             413,
-            "more than 100 octets",
+            "larger than 100 bytes",
         ),
         ("GET /m2m/x HTTP/1.1\nHost: gw.example.net".to_owned(), 402, "requestingEntity: "),
     ] {
@@ -294,7 +294,7 @@ async fn what_cannot_go_on_is_refused_and_nothing_is_sent() {
 }
 
 #[tokio::test]
-async fn an_answer_that_does_not_come_or_is_too_large_is_told_as_such() {
+async fn a_timeout_is_504_and_an_oversized_response_is_502() {
     let world = World::start(8).await;
     for (path, status) in [("silent", 504), ("large", 502)] {
         let answer = world.ask(&format!("GET /m2m/{path} HTTP/1.1\nHost: gw.example.net\nFrom: a")).await;
@@ -304,7 +304,7 @@ async fn an_answer_that_does_not_come_or_is_too_large_is_told_as_such() {
 }
 
 #[tokio::test]
-async fn no_more_go_on_at_once_than_there_is_room_for() {
+async fn concurrent_forwarded_requests_are_limited() {
     let world = World::start(0).await;
     let answer = world.ask("GET /m2m/x HTTP/1.1\nHost: gw.example.net\nFrom: a").await;
     assert_eq!(answer.status, 503, "{answer:?}");
@@ -312,6 +312,6 @@ async fn no_more_go_on_at_once_than_there_is_room_for() {
     assert_eq!(
         world.ask("GET /m2m/scls HTTP/1.1\nHost: nscl:8080\nFrom: a").await.status,
         204,
-        "ours is answered"
+        "a local request still succeeds"
     );
 }

@@ -88,7 +88,7 @@ async fn tls_from_files_and_an_https_location() {
     assert_eq!(created.status(), 201);
     assert_eq!(created.headers()["location"], format!("{uri}/new%20one"));
 
-    // Certificates of another CA are not trusted, https fails without a CA, and plain text is refused.
+    // Certificates of another CA are not trusted, https fails without a CA, and plain HTTP is rejected.
     let stranger = tls::client(&Factory::new().path("ca.pem"), None).unwrap();
     let stranger = Client::new(ClientConfig { tls: Some(stranger), ..ClientConfig::default() });
     assert!(matches!(get(&stranger, uri.clone()).await, Err(SendError::Transport(_))));
@@ -99,7 +99,7 @@ async fn tls_from_files_and_an_https_location() {
 }
 
 #[tokio::test]
-async fn a_client_that_sends_nothing_more_gets_its_answer_by_tls() {
+async fn a_half_closed_client_gets_its_response_over_tls() {
     let factory = factory();
     let server = Server { channel: watched(&factory, None), ..Server::default() };
     let bench = Bench::start(server, Config::new(scl()), OpenMode { scl: scl() }).await;
@@ -114,7 +114,7 @@ async fn a_client_that_sends_nothing_more_gets_its_answer_by_tls() {
 }
 
 #[tokio::test]
-async fn plain_http_at_a_port_for_tls_gets_a_sentence() {
+async fn plain_http_on_a_tls_port_gets_an_error_message() {
     let factory = factory();
     let server = Server { channel: watched(&factory, None), ..Server::default() };
     let bench = Bench::start(server, Config::new(scl()), OpenMode { scl: scl() }).await;
@@ -146,7 +146,7 @@ async fn mutual_tls_shows_the_certificate_to_the_identity() {
 
 /// Certificates with various names, each alone and together with HTTP Basic for /m2m/applications/a.
 #[tokio::test]
-async fn a_certificate_speaks_for_its_application_and_another_role_for_nobody() {
+async fn a_certificate_authenticates_its_application_and_other_roles_are_rejected() {
     let factory = factory();
     let tls = watched(&factory, Some(client_files(&factory, None)));
     let list = vec![
@@ -203,7 +203,7 @@ async fn a_certificate_speaks_for_its_application_and_another_role_for_nobody() 
 
 /// docs/standard/security.md 8, test 8.
 #[tokio::test]
-async fn replaced_files_count_for_the_next_connection_and_no_other() {
+async fn replaced_files_apply_to_new_connections() {
     let factory = factory();
     factory.issue("other", CLIENT + 1, |_| {});
     let tls = watched(&factory, Some(client_files(&factory, Some("crl.pem"))));
@@ -241,7 +241,7 @@ async fn replaced_files_count_for_the_next_connection_and_no_other() {
 
 /// A client whose certificate was revoked cannot resume an earlier TLS session.
 #[tokio::test]
-async fn a_revoked_client_does_not_come_back_by_an_old_session() {
+async fn a_revoked_client_cannot_resume_an_old_session() {
     let factory = factory();
     let tls = watched(&factory, Some(client_files(&factory, Some("crl.pem"))));
     let server = Server { channel: tls, ..Server::default() };
@@ -314,13 +314,13 @@ async fn shown(factory: &Factory, bench: &Bench) -> Vec<u8> {
     stream.get_ref().1.peer_certificates().unwrap()[0].to_vec()
 }
 
-/// Returns the status of the answer; `None` if the connection failed.
+/// Returns the response status; `None` if the connection failed.
 async fn get_status(client: Client, uri: String) -> Option<u16> {
     get(&client, uri).await.ok().map(|answer| answer.status().as_u16())
 }
 
 #[tokio::test]
-async fn http_2_carries_requests_side_by_side() {
+async fn http_2_handles_requests_concurrently() {
     let bench = Bench::open().await;
     let socket = TcpStream::connect(bench.address).await.unwrap();
     let (sender, connection) =
@@ -342,7 +342,7 @@ async fn http_2_carries_requests_side_by_side() {
 }
 
 #[tokio::test]
-async fn a_stop_lets_http_2_requests_in_flight_end() {
+async fn shutdown_lets_in_flight_http_2_requests_finish() {
     let mut bench = Bench::open().await;
     let socket = TcpStream::connect(bench.address).await.unwrap();
     let (mut sender, connection) =
@@ -359,7 +359,7 @@ async fn a_stop_lets_http_2_requests_in_flight_end() {
     }
     bench.fake.gate.0.add_permits(1);
     assert_eq!(slow.await.unwrap().unwrap().status(), 200);
-    // The server itself ends the connection, not the time limit for draining.
+    // The server closes the connection gracefully, without waiting for the drain timeout.
     bench.served.await.unwrap();
     connection.await.unwrap().unwrap();
 }
