@@ -10,23 +10,23 @@ use banyan_storage::GroupId;
 pub struct Config {
     /// Interval between a leader's heartbeats. Default 200 ms.
     pub heartbeat: Duration,
-    /// Shortest election time-out. Default 600 ms: enough for two heartbeats, their minimum distance and a tick.
+    /// Minimum election timeout. Default 600 ms: enough for two heartbeats, their minimum interval and a tick.
     pub election_timeout_min: Duration,
-    /// Longest election time-out, which is also the leader's lease: a failover waits for the lease to end, then for a
-    /// random time-out. Default 1,000 ms.
+    /// Maximum election timeout, which is also the leader's lease: a failover waits for the lease to expire, then for a
+    /// random timeout. Default 1,000 ms.
     pub election_timeout_max: Duration,
     /// Number of entries after which the state is made durable and the log may be purged. Default 20,000.
     pub snapshot_after_entries: u64,
-    /// Entries that stay in the log although the state includes them, so that a follower that was briefly away does not
-    /// need a snapshot. Default 20,000.
+    /// Number of entries that stay in the log although the state includes them, so that a follower that was briefly
+    /// offline does not need a snapshot. Default 20,000.
     pub log_keep_entries: u64,
-    /// Maximum size in bytes of the entries that a group keeps, besides those that the durable state does not include
-    /// yet. While a member is being sent a copy of the state, the limit is raised to the size of the copy. Default 64
-    /// MiB.
+    /// Maximum size in bytes of the entries that a group retains, not counting entries that the durable state does not
+    /// include yet. While a snapshot is being sent to a member, the limit is raised to the size of the snapshot.
+    /// Default 64 MiB.
     pub log_bytes_max: usize,
-    /// Proposals of one group that may wait for their outcome; others are refused as busy. Default 4,096.
+    /// Maximum number of proposals that one group may have in flight; more are rejected as busy. Default 4,096.
     pub proposals_in_flight_max: usize,
-    /// Bytes of commands that one group may have in flight; others are refused as busy. Default 32 MiB.
+    /// Maximum bytes of commands that one group may have in flight; more are rejected as busy. Default 32 MiB.
     pub proposal_bytes_in_flight_max: usize,
     /// Bytes that may be queued for one peer; while the queue is full, entries stay in the log. Pass it to
     /// [`crate::Links::new`]. Default 16 MiB.
@@ -69,8 +69,8 @@ impl Config {
         if self.heartbeat < Duration::from_millis(10) {
             return refuse("heartbeat", "must be at least 10 ms".to_owned());
         }
-        // openraft checks its clock every 13/64 of a heartbeat, and omits a heartbeat that an answered append makes
-        // unnecessary.
+        // openraft checks its clock every 13/64 of a heartbeat interval, and skips a heartbeat if an acknowledged
+        // append makes it unnecessary.
         let quiet = self.heartbeat * 2 + self.heartbeat * 13 / 64;
         if self.election_timeout_min <= quiet {
             let least = quiet.as_millis() + 1;
@@ -80,9 +80,9 @@ impl Config {
             );
         }
         if self.election_timeout_max <= self.election_timeout_min {
-            return refuse("election_timeout_max", "must be more than election_timeout_min".to_owned());
+            return refuse("election_timeout_max", "must be greater than election_timeout_min".to_owned());
         }
-        // The members must have answered a heartbeat within this time.
+        // The members must have acknowledged a heartbeat within this time.
         if !self.hibernate_after.is_zero() && self.hibernate_after < self.heartbeat * 2 {
             return refuse("hibernate_after", "must be 0, or at least two heartbeats".to_owned());
         }
@@ -101,8 +101,8 @@ impl Config {
         Ok(())
     }
 
-    /// Returns the time without a sign of a leader after which a group counts as leaderless. An ordinary election is
-    /// over by then, even if its first round elected nobody.
+    /// Returns how long a group may go without leader contact before it counts as leaderless. A normal election has
+    /// finished by then, even if its first round elected no leader.
     pub(crate) fn leaderless_after(&self) -> Duration {
         self.election_timeout_max * 3
     }
@@ -121,15 +121,15 @@ impl Config {
             // Only used in log messages.
             cluster_name: format!("group-{group}"),
             heartbeat_interval: ms(self.heartbeat),
-            // An answered append also counts as a sign of life, so a busy group sends no heartbeats.
+            // An acknowledged append also counts as a heartbeat, so a busy group sends no heartbeats.
             heartbeat_min_interval: Some(ms(self.heartbeat)),
             election_timeout_min: ms(self.election_timeout_min),
             election_timeout_max: ms(self.election_timeout_max),
-            // Only passed to our own transfer, which has its own limit for each step.
+            // Only passed to this crate's snapshot transfer, which has its own timeout for each step.
             install_snapshot_timeout: 600_000,
             send_snapshot_timeout: 0,
             snapshot_max_chunk_size: 256 << 10,
-            // Reads reach their limit in bytes before this one.
+            // Log reads reach their byte limit before this limit.
             max_payload_entries: 1_024,
             max_append_entries: Some(4_096),
             // A follower gets entries as long as the log has them, which is far cheaper than a snapshot.
@@ -140,34 +140,35 @@ impl Config {
             purge_batch_size: 1,
             // Larger than the number of proposals in flight, so that queueing a proposal never blocks.
             api_channel_size: Some(2 * self.proposals_in_flight_max as u64 + 1_024),
-            // All waiting proposals go into one append. There is no delay, because proposals collect during the
-            // previous sync.
+            // All waiting proposals go into one append. No linger time is needed, because proposals accumulate during
+            // the previous fsync.
             api_batch_capacity: 4_096,
             api_batch_linger_ms: 0,
             notification_channel_size: Some(65_536),
             state_machine_channel_size: Some(1_024),
             // openraft's own statistics are disabled.
             log_stage_capacity: Some(1),
-            // Entries are sent to followers while the leader is still writing them to disk. That lowers the latency and
-            // saves about 4 % of the processor time of a write.
+            // Entries are sent to followers while the leader is still writing them to disk. This lowers the latency and
+            // saves about 4 % of the CPU time of a write.
             broadcast_submitted_on_append: Some(true),
             enable_tick: true,
             enable_heartbeat: true,
-            // `Groups` enables elections once no lease that this replica may have promised can still be valid.
+            // `Groups` enables elections once every lease that this replica may have granted has expired.
             enable_elect: false,
-            // A leader that is no longer a member steps down at once.
+            // A leader that is no longer a member steps down immediately.
             removed_leader_step_down: openraft::Config::default().removed_leader_step_down,
-            // A leader without a majority refuses proposals, and reads because of its lease; it need not step down.
+            // A leader without a quorum rejects proposals, and rejects reads once its lease expires, so it need not
+            // step down.
             quorum_loss_probe_interval: None,
-            // A returning replica must not depose a working leader.
+            // A rejoining replica must not depose a working leader.
             enable_pre_vote: Some(true),
             // Only used if the network defines no backoff; ours does.
             backoff: "100ms 200ms ...400ms".to_owned(),
             reset_backoff_on_transfer_leader: Some(true),
             // A log that has become shorter means lost data: the replica must stop.
             allow_log_reversion: Some(false),
-            // The state of a restarted leader may lack entries that it has acknowledged. It must win an election, whose
-            // first entry makes sure that they are applied.
+            // The state of a restarted leader may lack entries that it has acknowledged. The replica must win a new
+            // election, because the first entry of the new term ensures that those entries are applied.
             enable_leader_restore: Some(false),
         };
         config.validate().map_err(|error| ConfigError { setting: "raft", reason: error.to_string() })
@@ -196,12 +197,12 @@ mod tests {
     }
 
     #[test]
-    fn a_contradiction_names_the_setting() {
+    fn a_validation_error_names_the_setting() {
         let mut config = Config { election_timeout_min: Duration::from_millis(440), ..Config::default() };
         let refused = config.validate().expect_err("two heartbeats and a tick take longer");
         assert_eq!(refused.to_string(), "election_timeout_min: must be at least 441 ms with this heartbeat");
 
         config.election_timeout_min = config.election_timeout_max;
-        assert_eq!(config.validate().expect_err("no room for chance").setting, "election_timeout_max");
+        assert_eq!(config.validate().expect_err("no range to randomize in").setting, "election_timeout_max");
     }
 }

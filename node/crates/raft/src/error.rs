@@ -6,16 +6,16 @@ use banyan_storage::GroupId;
 /// The reason why a proposal has no reply.
 #[derive(Debug, Clone, thiserror::Error, PartialEq, Eq)]
 pub enum ProposeError {
-    /// Nothing was appended here: ask `leader`, or search for the leader. Safe to retry.
+    /// Nothing was appended here. Retry at `leader`, or search for the leader. Safe to retry.
     #[error("not the leader")]
     NotLeader {
         /// The leader as this replica knows it.
         leader: Option<NodeId>,
     },
-    /// Too many proposals in flight: nothing was appended. Safe to retry after a moment.
+    /// Too many proposals are in flight, and nothing was appended. Safe to retry after a short delay.
     #[error("too many proposals in flight")]
     Busy,
-    /// The proposal may or may not be committed: repeat it only if the command is idempotent.
+    /// The proposal may or may not be committed. Retry only if the command is idempotent.
     #[error("outcome unknown")]
     Unknown,
     /// This replica has stopped; nothing was appended here.
@@ -23,7 +23,7 @@ pub enum ProposeError {
     Stopped,
 }
 
-/// This replica cannot serve reads at present.
+/// The error for a replica that cannot currently serve reads.
 #[derive(Debug, Clone, Copy, thiserror::Error, PartialEq, Eq)]
 #[error("not the leader, or its lease is not confirmed")]
 pub struct NotLeader {
@@ -34,11 +34,11 @@ pub struct NotLeader {
 /// The reason why the state of a group was not copied.
 #[derive(Debug, Clone, thiserror::Error, PartialEq, Eq)]
 pub enum CopyError {
-    /// Ask the leader.
+    /// Retry at the leader.
     #[error(transparent)]
     NotLeader(#[from] NotLeader),
     /// The copy failed, for the reason in the text.
-    #[error("the state was not copied: {0}")]
+    #[error("cannot copy the state: {0}")]
     Failed(String),
 }
 
@@ -57,7 +57,7 @@ pub enum StartError {
     /// [`crate::Groups::shutdown`] was called.
     #[error("the node is shutting down")]
     ShuttingDown,
-    /// A setting contradicts another.
+    /// A setting is invalid or conflicts with another.
     #[error("invalid raft setting")]
     Config(#[from] crate::ConfigError),
     /// The stored log, vote or state cannot be read.
@@ -70,20 +70,20 @@ pub enum StartError {
     },
 }
 
-/// The reason why the members were not changed.
+/// The reason why a membership change failed.
 #[derive(Debug, Clone, thiserror::Error, PartialEq, Eq)]
 pub enum ChangeError {
-    /// Ask the leader.
+    /// Retry at the leader.
     #[error("not the leader")]
     NotLeader {
         /// The leader as this replica knows it.
         leader: Option<NodeId>,
     },
     /// Another change is in progress: wait, then retry.
-    #[error("another change of members is in progress")]
+    #[error("another membership change is in progress")]
     InProgress,
     /// The change is not possible, for the reason in the text.
-    #[error("refused: {0}")]
+    #[error("membership change rejected: {0}")]
     Refused(String),
     /// This replica has stopped.
     #[error("replica stopped")]

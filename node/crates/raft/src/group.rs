@@ -30,9 +30,9 @@ use crate::{ChangeError, Config, CopyError, Links, ProposeError, task};
 
 pub(crate) type Raft = openraft::Raft<Types, Machine>;
 
-/// Time limit for tasks that still hold the store; enough for applying a batch or for the next chunk of a snapshot.
+/// Timeout for tasks to release the store; long enough to apply a batch or process the next snapshot chunk.
 const STORE_RELEASE_MAX: Duration = Duration::from_secs(5);
-/// Number of entries that a responding voter catches up on almost immediately.
+/// Number of entries that a responsive voter can catch up on almost immediately.
 const NEARLY_LEVEL_ENTRIES: u64 = 1_000;
 
 /// A handle to one group's replica; cheap to clone.
@@ -48,7 +48,7 @@ pub(crate) struct Inner {
     pub(crate) hibernation: Arc<Hibernation>,
     pub(crate) config: Arc<Config>,
     leadership: watch::Sender<Leadership>,
-    /// The task of the first election; it ends with the replica.
+    /// The task that runs the first election; aborted when the replica stops.
     pub(crate) beginning: OnceLock<AbortHandle>,
     /// Closes when no task of this group holds the store any more.
     handles: tokio::sync::Mutex<mpsc::Receiver<Infallible>>,
@@ -84,13 +84,13 @@ impl Group {
         group
     }
 
-    /// Returns the group's number.
+    /// Returns the group id.
     pub fn id(&self) -> GroupId {
         self.inner.shared.group
     }
 
-    /// Makes `voters` the first members, on an empty replica. Idempotent: every founder may call it, repeatedly, with
-    /// the same set.
+    /// Initializes an empty replica with `voters` as the initial members. Idempotent: every initial member may call it,
+    /// repeatedly, with the same set.
     ///
     /// # Errors
     /// [`ChangeError::Refused`] if this node is not among them, [`ChangeError::Stopped`].
@@ -111,12 +111,12 @@ impl Group {
         })
     }
 
-    /// Starts an election at once instead of after a time-out. For a group that was just founded, in which no replica
-    /// can have promised a lease.
+    /// Starts an election immediately instead of after a timeout. Only for a newly initialized group, in which no
+    /// replica can have granted a lease.
     pub fn campaign(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             self.inner.hibernation.start();
-            // A stopped group needs no leader here.
+            // Fails only if the replica has stopped, and then no election is needed.
             let _ = self.inner.raft.trigger().elect(true).await;
         })
     }
@@ -137,7 +137,7 @@ impl Group {
         })
     }
 
-    /// Adds these nodes as learners, by one entry. Returns when it is committed.
+    /// Adds these nodes as learners in a single log entry. Returns when the entry is committed.
     ///
     /// # Errors
     /// [`ChangeError`].
@@ -190,9 +190,9 @@ impl Group {
         })
     }
 
-    /// Refuses changes of members by a leader that was removed. Such a leader continues for a moment, so that the
-    /// others learn of its removal, but openraft no longer regards it as leader, and would stop the replica at an
-    /// assertion.
+    /// Rejects membership changes on a leader that was removed from the group. Such a leader keeps running briefly so
+    /// that the other members learn of its removal, but openraft no longer treats it as the leader, and a failed
+    /// assertion would stop the replica.
     fn check_membership(&self) -> Result<(), ChangeError> {
         let metrics = self.inner.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -203,8 +203,8 @@ impl Group {
         }
     }
 
-    /// Proposes a command without waiting. `answer` is called exactly once, from any thread and possibly before this
-    /// returns, and must not block.
+    /// Proposes a command without waiting. The callback is called exactly once, from any thread and possibly before
+    /// this returns, and must not block.
     pub fn propose(&self, command: Bytes, answer: impl FnOnce(Result<Bytes, ProposeError>) + Send + 'static) {
         self.inner.shared.has_commands.store(true, Ordering::Relaxed);
         self.inner.hibernation.used();
@@ -218,14 +218,15 @@ impl Group {
         self.inner.shared.features.lock().clone()
     }
 
-    /// Returns true if entries and records of this group may use a feature; call it before proposing such an entry. If
-    /// it is true on a leader that is ready, every entry that it proposes comes after the one that enabled the feature.
+    /// Returns true if entries and records of this group may use a feature; check before proposing such an entry. If
+    /// the result is true on a ready leader, every entry that the leader proposes follows the entry that enabled the
+    /// feature.
     pub fn uses(&self, feature: Feature) -> bool {
         feature.is_in(&self.inner.shared.features.lock())
     }
 
-    /// Enables features permanently, through an entry in the group's log. Only for features that every member knows: a
-    /// replica that does not know one stops there.
+    /// Enables features permanently, through an entry in the group's log. Only for features that every member supports:
+    /// a replica stops at an entry that enables an unknown feature.
     ///
     /// # Errors
     /// [`ProposeError`]; the call may safely be repeated.
@@ -268,15 +269,15 @@ impl Group {
             drop(share);
             answer(outcome(result));
         });
-        // openraft's queue is larger than the number of proposals in flight, so the first poll completes the call. It
-        // must run without the task's budget, because a busy task would get "pending". If the core is gone, the
-        // responder is dropped with the message, and that answers the proposal.
+        // openraft's queue is larger than the number of proposals in flight, so the first poll completes the call. The
+        // call must be exempt from tokio's cooperative budget, or a busy task would get `Pending`. If the core has
+        // exited, the responder is dropped with the message, which completes the proposal.
         let enqueue = tokio::task::unconstrained(raft.client_write_ff(command, Some(answer)));
         let _ = enqueue.now_or_never();
     }
 
-    /// Returns a copy of the state at one entry. Like a snapshot for a follower it is made while writes continue, at a
-    /// limited rate, in a file in the node's folder. It contains everything acknowledged before the call.
+    /// Returns a snapshot of the state that contains everything acknowledged before the call. Like a snapshot for a
+    /// follower, it is written to a file in the node's data directory, at a limited rate, while writes continue.
     ///
     /// # Errors
     /// [`CopyError`].
@@ -290,8 +291,8 @@ impl Group {
         })
     }
 
-    /// Returns a copy of this replica's own state, whether it leads or not; acknowledged entries may be missing. For
-    /// comparing replicas.
+    /// Returns a snapshot of this replica's local state, whether or not it is the leader; acknowledged entries may be
+    /// missing. Used to compare replicas.
     ///
     /// # Errors
     /// [`CopyError::Failed`].
@@ -300,7 +301,7 @@ impl Group {
             let Inner { raft, shared, .. } = &*self.inner;
             let snapshot = raft.get_snapshot().await.map_err(CopyError::failed)?;
             let Some(Snapshot { snapshot: Content::Live(source), .. }) = snapshot else {
-                return Err(CopyError::Failed("nothing was applied yet".to_owned()));
+                return Err(CopyError::Failed("no log entry has been applied yet".to_owned()));
             };
             let permit = shared.snapshot_permits.acquire().await.map_err(CopyError::failed)?;
             let dir = shared.snapshot_dir.clone();
@@ -310,8 +311,8 @@ impl Group {
         })
     }
 
-    /// Returns the changes of leadership; a stopped replica leads no more. The channel closes when the last handle to the
-    /// replica is dropped.
+    /// Subscribes to leadership changes. A stopped replica is not a leader. The channel closes when the last handle to
+    /// the replica is dropped.
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.inner.leadership.subscribe()
     }
@@ -353,8 +354,8 @@ impl Group {
         }
     }
 
-    /// Returns the members that have answered this leader within the shortest election time-out. A link may be up
-    /// although the node at its other end is hanging.
+    /// Returns the members that have responded to this leader within the minimum election timeout. The link status is
+    /// not enough, because a link can be up while the peer hangs.
     pub(crate) fn answering(&self, metrics: &openraft::RaftMetrics<Types>) -> BTreeSet<NodeId> {
         let within = self.inner.config.election_timeout_min;
         let answered = metrics.heartbeat.iter().flatten();
@@ -378,11 +379,11 @@ impl Group {
                 let ready = is_me && shared.applied_term() == term;
                 let leader = metrics.current_leader;
                 match metrics.last_quorum_acked.filter(|_| is_me) {
-                    // What a majority told this leader last is the last sign of one for the follower that it becomes.
+                    // After stepping down, the last quorum acknowledgment counts as the last leader contact.
                     None => acked.take().into_iter().for_each(|at| shared.see_leader(at.elapsed())),
                     last => acked = last,
                 }
-                // The metrics change with each entry, the members hardly ever.
+                // The metrics change with every entry, but the membership rarely does.
                 if !members.as_ref().is_some_and(|known| Arc::ptr_eq(known, &metrics.membership_config)) {
                     let voter = metrics.membership_config.voter_ids().any(|voter| voter == shared.node);
                     shared.voter.store(voter, Ordering::Release);
@@ -403,7 +404,7 @@ impl Group {
             if !now.is_me {
                 shared.leaving.store(false, Ordering::Release);
             }
-            // The core reports why it ends, unless it panicked.
+            // The core reports why it exited, unless it panicked.
             if metrics.changed().await.is_err() && metrics.borrow_watched().running_state.is_ok() {
                 leadership.send_replace(Leadership { term: now.term, ..Leadership::default() });
                 return shared.stop("openraft's core panicked".to_owned());
@@ -416,7 +417,7 @@ impl Group {
         let Inner { raft, shared, beginning, handles, .. } = &*self.inner;
         beginning.get().into_iter().for_each(AbortHandle::abort);
         if let Err(error) = raft.shutdown().await {
-            tracing::warn!(group = shared.group.0, %error, "raft core did not end well");
+            tracing::warn!(group = shared.group.0, %error, "raft core failed to shut down cleanly");
         }
         let mut handles = handles.lock().await;
         if tokio::time::timeout(STORE_RELEASE_MAX, handles.recv()).await.is_err() {
@@ -424,12 +425,12 @@ impl Group {
         }
     }
 
-    /// Transfers leadership to a voter for which `may_lead` returns true, and waits until it is gone. Returns false at
-    /// the deadline.
+    /// Transfers leadership to a voter for which `may_lead` returns true, and waits until this replica is no longer the
+    /// leader. Returns false at the deadline.
     ///
-    /// Once asked to transfer, this leader sends no more heartbeats, so that the others elect a leader if the chosen
-    /// one does not take over; every further request would delay that. Each voter is therefore asked only once, and
-    /// only if it answered before the first request.
+    /// After a transfer request, this leader sends no more heartbeats, so that the other voters elect a leader if the
+    /// target does not take over. Every further request would delay that election. Each voter is therefore tried only
+    /// once, and only if it was responsive before the first request.
     pub(crate) async fn step_down(
         &self,
         may_lead: impl Fn(NodeId) -> bool,
@@ -441,7 +442,7 @@ impl Group {
             return true;
         }
         self.wake().await;
-        // New proposals are refused, so that the followers can catch up completely.
+        // Reject new proposals so that the followers can catch up completely.
         shared.leaving.store(true, Ordering::Release);
         let mut last_request = None;
         let mut answering = BTreeSet::new();
@@ -449,8 +450,8 @@ impl Group {
             if !leadership.borrow_and_update().is_me {
                 break true;
             }
-            // openraft gives up its lease before it knows if the other node is alive. So only a responding node is
-            // asked, and the next one only after some time.
+            // openraft gives up its lease before it knows whether the target is alive. So only responsive voters are
+            // tried, with a delay between attempts.
             let may_request =
                 last_request.is_none_or(|at: tokio::time::Instant| at.elapsed() > Duration::from_millis(300));
             if last_request.is_none() {
@@ -475,28 +476,28 @@ impl Group {
                 break !leadership.borrow().is_me;
             }
         };
-        // Once a transfer was requested, openraft has given up its lease and accepts no proposals in this term. The
-        // flag then stays set until the leadership is gone.
+        // After a transfer request, openraft has given up its lease and accepts no proposals in this term. The flag
+        // then stays set until this replica is no longer the leader.
         if last_request.is_none() {
             shared.leaving.store(false, Ordering::Release);
         }
         is_transferred
     }
 
-    /// Returns true if a responding voter for which `may_lead` is true has nearly the whole log, so that a transfer
-    /// would be quick.
+    /// Returns true if a responsive voter for which `may_lead` is true has nearly caught up, so that a transfer would
+    /// be quick.
     pub(crate) fn has_successor(&self, may_lead: impl Fn(NodeId) -> bool) -> bool {
         let answering = self.answering(&self.inner.raft.metrics().borrow_watched());
         self.successor_within(&|voter| answering.contains(&voter) && may_lead(voter), NEARLY_LEVEL_ENTRIES)
             .is_some()
     }
 
-    /// Returns a voter whose log is equal to this one's.
+    /// Returns a voter whose log matches this replica's log.
     fn successor(&self, may_lead: &impl Fn(NodeId) -> bool) -> Option<NodeId> {
         self.successor_within(may_lead, 0)
     }
 
-    /// Returns a voter that lacks at most `lacks_max` entries.
+    /// Returns a voter that is at most `lacks_max` entries behind.
     fn successor_within(&self, may_lead: &impl Fn(NodeId) -> bool, lacks_max: u64) -> Option<NodeId> {
         let Inner { raft, shared, .. } = &*self.inner;
         let metrics = raft.metrics();
@@ -530,12 +531,12 @@ fn change(result: Result<(), RaftError<Types, ClientWriteError<Types>>>) -> Resu
 pub struct Leadership {
     /// The term of the vote.
     pub term: u64,
-    /// The last elected leader that this replica knows, even if it is gone: see [`Group::leader`].
+    /// The last elected leader known to this replica, even if that leader has failed; see [`Group::leader`].
     pub leader: Option<NodeId>,
-    /// True if this replica leads.
+    /// True if this replica is the leader.
     pub is_me: bool,
-    /// True if this replica leads and has applied the first entry of its term: its state includes everything
-    /// acknowledged so far.
+    /// True if this replica is the leader and has applied the first entry of its term, so that its state includes
+    /// everything acknowledged so far.
     pub ready: bool,
 }
 
@@ -550,17 +551,17 @@ pub struct GroupStatus {
     pub leader: Option<NodeId>,
     /// True if there has been no such leader for longer than an election takes.
     pub leaderless: bool,
-    /// True if this replica leads, even if no majority answers it.
+    /// True if this replica is the leader, even if no quorum responds.
     pub leads: bool,
-    /// The voters; during a change, those of both sets.
+    /// The voters; during joint consensus, the voters of both configurations.
     pub voters: BTreeSet<NodeId>,
     /// The learners.
     pub learners: BTreeSet<NodeId>,
-    /// True if the last change of members is committed and complete.
+    /// True if the last membership change is committed and complete.
     pub settled: bool,
-    /// Log index of the last change of members.
+    /// Log index of the last membership change.
     pub members_at: u64,
-    /// Index of the last entry that each member is known to have; empty on a replica that does not lead.
+    /// Index of the last entry that each member is known to have; empty unless this replica is the leader.
     pub matched: BTreeMap<NodeId, u64>,
     /// Index of the last entry in the log.
     pub last_index: Option<u64>,
@@ -574,13 +575,13 @@ pub struct GroupStatus {
     pub proposals_in_flight: usize,
     /// Snapshots installed since the replica started.
     pub snapshots_installed: u64,
-    /// Progress of the copy being sent to a member: octets that have arrived, and their total.
+    /// Progress of the snapshot being sent to a member: bytes received and total bytes.
     pub copying: Option<(u64, u64)>,
-    /// Members that answered recently, or whose link counts as an answer while the group sleeps; empty on a replica
-    /// that does not lead.
+    /// Members that responded recently or, while the group sleeps, whose links are alive; empty unless this replica is
+    /// the leader.
     pub answering: BTreeSet<NodeId>,
     /// True if the group is idle and this replica sleeps.
     pub asleep: bool,
-    /// The reason and the entry at which this replica stopped, if it did.
+    /// If this replica has stopped: the reason, and the entry at which it stopped.
     pub stopped: Option<String>,
 }

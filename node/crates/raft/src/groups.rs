@@ -39,25 +39,26 @@ pub struct Groups {
     snapshot_permits: Arc<Semaphore>,
     runtime: Handle,
     groups: RwLock<BTreeMap<GroupId, ReplicaSlot>>,
-    /// For replicas that were created anew: the log index from which on they may vote.
+    /// For re-created replicas: the log index that they must reach before they may vote.
     votes_from: Mutex<BTreeMap<GroupId, u64>>,
-    /// The replicas that should lead first.
+    /// The preferred first leader of each group.
     first_leaders: Mutex<BTreeMap<GroupId, NodeId>>,
-    /// Limits the groups that elect their first leader at the same time.
+    /// Limits how many groups elect their first leader concurrently.
     start_permits: Arc<Semaphore>,
     closed: AtomicBool,
-    /// The result of emptying the snapshot folder, which is done once, when the first group starts.
+    /// The result of emptying the snapshot directory, which is done once, when the first group starts.
     emptied: OnceLock<io::Result<()>>,
     me: Weak<Groups>,
 }
 
-/// The state of a group. It is entered before the group is opened, so that a group is opened only once.
+/// The state of a group's replica. The slot is reserved before the group is opened, so that a group is opened only
+/// once.
 enum ReplicaSlot {
     Starting,
     Running(Group),
 }
 
-/// Delay between the campaigns of two survivors.
+/// Delay between the campaigns of two surviving voters.
 const TURN: Duration = Duration::from_millis(150);
 /// Interval between checks of the log sizes.
 const RECLAIM: Duration = Duration::from_millis(500);
@@ -94,19 +95,21 @@ impl Groups {
         groups
     }
 
-    /// Declares that the next started replica of `group` was created anew, now or earlier: it does not vote before its
-    /// log reaches `index`.
+    /// Declares that the next replica of `group` to start was re-created, now or earlier. The replica does not vote
+    /// until its log reaches `index`.
     pub fn votes_from(&self, group: impl Into<GroupId>, index: u64) {
         let group = group.into();
         self.votes_from.lock().insert(group, index);
     }
 
-    /// Declares which node should lead `group` after the start of its next replica here: the others let it campaign first.
+    /// Sets the preferred first leader of `group` for the next start of the local replica. The other voters let that
+    /// node campaign first.
     pub fn leads_first(&self, group: GroupId, node: NodeId) {
         self.first_leaders.lock().insert(group, node);
     }
 
-    /// Opens or creates the replica of `group` on this node. It serves nothing until it is founded or has joined.
+    /// Opens or creates the replica of `group` on this node. The replica serves nothing until it is initialized or has
+    /// joined the group.
     ///
     /// # Errors
     /// [`StartError`].
@@ -155,7 +158,7 @@ impl Groups {
         let mut config = self.config.to_openraft(group)?;
         let dir = self.store.snapshot_dir();
         if let Err(error) = self.emptied.get_or_init(|| empty(&dir)) {
-            return Err(storage(format!("snapshot folder {}: {error}", dir.display())));
+            return Err(storage(format!("cannot create or empty the snapshot directory {}: {error}", dir.display())));
         }
 
         let (store_guard, handles) = mpsc::channel(1);
@@ -164,10 +167,10 @@ impl Groups {
         let silent_for = if log.has_vote() { self.config.election_timeout_max } else { Duration::ZERO };
         let votes_from = self.votes_from.lock().get(&group).copied().unwrap_or_default();
         let permits = self.snapshot_permits.clone();
-        // Only needed to tell commits later.
+        // Only needed to delay commit notifications.
         let log_end = (!replica.is_read_by_followers()).then(|| log.end());
         let may_sleep = replica.may_sleep() && !self.config.hibernate_after.is_zero();
-        // Such a replica gets its first ticks when it is its turn.
+        // A replica that may sleep starts ticking only when it is its turn to elect a leader.
         config.enable_tick = !may_sleep;
         let id = (self.node, group);
         let folder = (dir, self.store.room());
@@ -181,7 +184,7 @@ impl Groups {
         // missing, and continuing would lose applied changes.
         if log.purged_index() > machine.applied_index() {
             return Err(storage(
-                "the state is older than what the log was purged up to: it is damaged".to_owned(),
+                "the state is corrupt: it is older than the last purged log entry".to_owned(),
             ));
         }
         let network = Network { links: self.links.clone(), shared: shared.clone(), log_end };
@@ -237,8 +240,8 @@ impl Groups {
         })
     }
 
-    /// Transfers every leadership to a voter that is up and has the whole log, and waits until others lead. Returns the
-    /// number of groups that this node still leads at the deadline.
+    /// Transfers every leadership to a voter that is up and has the whole log, and waits for the new leaders. Returns
+    /// the number of groups that this node still leads at the deadline.
     pub fn step_down_all(&self, deadline: Duration) -> BoxFuture<'_, usize> {
         Box::pin(async move {
             let deadline = tokio::time::Instant::now() + deadline;
@@ -249,8 +252,8 @@ impl Groups {
         })
     }
 
-    /// Transfers those leaderships that another voter can take over at once, and keeps the others. For a node that
-    /// should not lead but is elected again because other nodes are away.
+    /// Transfers the leaderships that another voter can take over immediately, and keeps the rest. For a node that
+    /// should not lead but is re-elected because other nodes are down.
     pub fn hand_over_what_can(&self, within: Duration) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let deadline = tokio::time::Instant::now() + within;
@@ -267,14 +270,14 @@ impl Groups {
         self.links.is_up(peer)
     }
 
-    /// Returns the number of the link to `peer`, which is another one after each interruption.
+    /// Returns the id of the link to `peer`, which changes with every reconnection.
     pub fn link(&self, peer: NodeId) -> Option<u64> {
         self.links.get(peer).map(|connection| connection.id)
     }
 
-    /// Transfers the leadership of `group` to `to`, and waits until it is gone. The group accepts no proposals
-    /// meanwhile, so call this only if `to` is hardly behind. Returns false if `to` was not up or did not catch up in
-    /// time; this node then continues to lead.
+    /// Transfers the leadership of `group` to `to`, and waits until this node is no longer the leader. The group
+    /// accepts no proposals meanwhile, so call this only if `to` has nearly caught up. Returns false if `to` was not up
+    /// or did not catch up in time; this node then remains the leader.
     pub fn hand_over(
         &self,
         group: impl Into<GroupId>,
@@ -299,7 +302,7 @@ impl Groups {
             if group.status().voters.len() > 1 {
                 group.step_down(|voter| self.links.is_up(voter), Instant::now() + within).await;
             } else {
-                // A stopped group needs no leader here.
+                // Fails only if the replica has stopped, and then no election is needed.
                 let _ = group.inner.raft.trigger().elect(false).await;
                 tokio::time::sleep(TURN).await;
             }
@@ -307,7 +310,7 @@ impl Groups {
     }
 
     /// Stops the replica of `group` and removes all its data: the state in `ranges`, then the log with its vote. Only
-    /// for a node that is no longer a member of the group, because its votes are forgotten. Repeat the call if it was
+    /// for a node that is no longer a member of the group, because its votes are lost. Repeat the call if it was
     /// interrupted.
     ///
     /// # Errors
@@ -338,8 +341,8 @@ impl Groups {
         })
     }
 
-    /// Stops all groups. The store may be closed afterwards; its folder is released when these groups and the replicas
-    /// are dropped, too.
+    /// Stops all groups. The store may be closed afterwards; its directory is unlocked once this value and the replicas
+    /// are dropped too.
     pub fn shutdown(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             self.closed.store(true, Ordering::Release);
@@ -348,8 +351,8 @@ impl Groups {
         })
     }
 
-    /// Regularly purges logs and removes old copies of the state. Sleeping groups are skipped once they are rid of the founding
-    /// entry, as they have written nothing since the last check.
+    /// Periodically compacts the logs and removes old snapshot files. A sleeping group is skipped once its initial
+    /// entry is purged, because it has written nothing since the last check.
     async fn reclaim_logs(groups: Weak<Groups>) {
         loop {
             tokio::time::sleep(RECLAIM).await;
@@ -370,7 +373,7 @@ impl Groups {
         let mut beat = tokio::time::interval(config.heartbeat.min(look_every));
         beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
-            // A node that was held up itself cannot tell that others were silent meanwhile.
+            // A node that was stalled itself cannot conclude that its peers were unresponsive during the stall.
             let held_up = beat.tick().await.elapsed();
             let Some(this) = groups.upgrade() else { return };
             this.check_peers(this.config.election_timeout_max + held_up);
@@ -396,19 +399,19 @@ impl Groups {
                 Some(connection) if connection.heard().elapsed() >= self.config.heartbeat => {
                     connection.ping()
                 }
-                // If the link has ended, `down` reports it.
+                // If the link has closed, `down` reports it.
                 Some(_) | None => {}
             }
         }
     }
 
-    /// Handles the loss of a peer: its link has ended, or it is silent although its link is up; `heard` is then the
-    /// time of its last sign of life.
+    /// Handles the loss of a peer: either its link has closed, or the link is up but the peer is unresponsive. In the
+    /// second case, `heard` is the time of the last contact.
     ///
-    /// The groups that it led need a new leader. Their replicas refuse votes until its lease is over, and would then
-    /// wait for a random time-out. Instead one of them, chosen by turns, campaigns as soon as the lease is over. Groups
-    /// that sleep or have just woken first wait only for the rest of the lease from before their sleep, which is mostly
-    /// over. Those that have just woken campaign again after a full lease.
+    /// The groups that the peer led need a new leader. Their replicas reject votes until its lease expires, and would
+    /// then wait for a random timeout. Instead, the replicas take turns, and the first campaigns as soon as the lease
+    /// expires. Groups that are asleep or have just woken first wait only for the remainder of the lease from before
+    /// the sleep, which has usually expired. Groups that have just woken campaign again after a full lease.
     fn handle_lost_peer(self: &Arc<Self>, peer: NodeId, heard: Option<Instant>) {
         let lease = self.config.election_timeout_max;
         let mut rested_groups = Vec::new();
@@ -434,16 +437,17 @@ impl Groups {
                 }
             }
         }
-        // If the peer is only silent, groups that are awake notice it themselves.
+        // If the link is still up, groups that are awake detect the unresponsive peer through their own timeouts.
         if heard.is_some() {
             awake_groups.clear();
         }
-        // The replicas of a rested group have equal logs, so any of them can win. In an awake group, only the one with
-        // the longest log may be able to, and its turn can come before a lease that a late append has renewed is over.
+        // The replicas of a group that slept have identical logs, so any of them can win. In a group that is awake,
+        // possibly only the replica with the longest log can win, and its turn can come while a lease that a late
+        // append renewed is still valid.
         let campaigns = [(rested_groups, lease_left, Duration::ZERO), (awake_groups, lease, lease)];
         for (groups, wait, repeat_for) in campaigns {
             if !groups.is_empty() {
-                tracing::info!(peer = peer.0, groups = groups.len(), "a leader is gone");
+                tracing::info!(peer = peer.0, groups = groups.len(), "lost the leader of raft groups, scheduling elections");
                 let campaign = Groups::campaign(self.me.clone(), peer, heard, groups, wait, repeat_for);
                 task::spawn_on(&self.runtime, campaign);
             }
@@ -452,7 +456,7 @@ impl Groups {
 
     /// Campaigns in this node's turn after `wait`, and in its later turns within `repeat_for`.
     ///
-    /// Holds the groups only while it is working, so that it does not keep a node open that is shutting down.
+    /// Holds only a weak reference while waiting, so that the task does not delay the shutdown of the node.
     async fn campaign(
         groups: Weak<Groups>,
         peer: NodeId,
@@ -475,7 +479,7 @@ impl Groups {
                 }
                 let Some((mine, voters)) = my_turn(group, peer) else { continue };
                 if turn % voters == mine {
-                    // A stopped group needs no leader here.
+                    // Fails only if the replica has stopped, and then no election is needed.
                     let _ = group.inner.raft.trigger().elect(true).await;
                 }
                 waiting |= mine > turn || begun.elapsed() < repeat_for;
@@ -489,19 +493,19 @@ impl Groups {
     }
 }
 
-/// Returns the turn of this node among the remaining voters, and their number; each group starts with a different voter.
-/// `None` if this node has no vote.
+/// Returns this node's turn among the remaining voters, and their count; each group starts with a different voter.
+/// Returns `None` if this node is not a voter.
 fn my_turn(group: &Group, lost_peer: NodeId) -> Option<(usize, usize)> {
     let metrics = group.inner.raft.metrics();
     let voters: BTreeSet<NodeId> =
         metrics.borrow_watched().membership_config.membership().voter_ids().collect();
     let remaining_voters: Vec<NodeId> = voters.into_iter().filter(|voter| *voter != lost_peer).collect();
     let me = remaining_voters.iter().position(|voter| *voter == group.inner.shared.node)?;
-    let first = usize::try_from(group.id().0 % remaining_voters.len() as u64).expect("less than a length");
+    let first = usize::try_from(group.id().0 % remaining_voters.len() as u64).expect("a remainder of a length fits in usize");
     Some(((me + remaining_voters.len() - first) % remaining_voters.len(), remaining_voters.len()))
 }
 
-/// Creates or empties the folder: snapshots in transfer do not outlive the process.
+/// Creates or empties the directory. Snapshot transfers do not survive a restart.
 fn empty(dir: &Path) -> io::Result<()> {
     std::fs::create_dir_all(dir)?;
     for file in std::fs::read_dir(dir)? {
@@ -522,7 +526,7 @@ impl RequestHandler for Groups {
             None => connection.reply(
                 group,
                 correlation,
-                Body::Refused(format!("no replica of group {group} here")),
+                Body::Refused(format!("this node has no replica of group {group}")),
             ),
         }
     }
@@ -531,7 +535,7 @@ impl RequestHandler for Groups {
         let groups = self.running();
         task::spawn_on(&self.runtime, async move {
             for group in groups {
-                // A stopped group sends nothing.
+                // Fails only if the replica has stopped, and then it sends nothing.
                 let _ = group.inner.raft.trigger().reset_backoff([peer]).await;
             }
         });

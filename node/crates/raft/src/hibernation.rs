@@ -1,15 +1,15 @@
-//! Hibernation of idle groups: none of their replicas has ticks, heartbeats or elections.
+//! Hibernation of idle groups: their replicas have no ticks, heartbeats or elections.
 //!
-//! When a group has been idle for a while, and all members have the whole log and have just answered, the leader asks
-//! each of them to sleep; it goes to sleep itself when all agree. From then on the link between two nodes replaces the
-//! heartbeats of all sleeping groups: it is pinged whenever nothing else arrives over it. Any request to the leader
-//! wakes it, and it wakes the others. A change of members, the end of a link, and a peer that is silent for an election
-//! time-out also wake a group.
+//! When a group has been idle for a while, and all members have the whole log and have just responded, the leader sends
+//! each member a sleep request. The leader sleeps once all members agree. From then on, the link between two nodes
+//! replaces the heartbeats of all sleeping groups: the link is pinged whenever nothing else arrives over it. Any
+//! request wakes the leader, which wakes the other members. A membership change, a closed link, or a peer that is
+//! unresponsive for an election timeout also wakes a group.
 //!
-//! A sleeping leader has no lease: requests wait until a majority has answered its first heartbeat, or has said that it
-//! still sleeps (`reads.rs`). The lease that a follower promised ends during its sleep, so if the leader is gone, the
-//! follower campaigns without waiting. The module takes care not to depose a leader that is only asleep: a sleeping
-//! replica that is asked for its vote refuses it, wakes, and gives its leader the time of one lease to show that it is
+//! A sleeping leader has no lease: requests wait until a quorum has acknowledged its first heartbeat, or has confirmed
+//! that it is still asleep (`reads.rs`). The lease that a follower granted expires during the sleep, so if the leader
+//! fails, the follower campaigns without waiting. A leader that is merely asleep must not be deposed: a sleeping
+//! replica that receives a vote request rejects it, wakes, and gives its leader one lease period to show that it is
 //! alive.
 
 use std::sync::Arc;
@@ -29,7 +29,7 @@ use crate::group::{Group, Raft};
 use crate::shared::ReplicaContext;
 use crate::{Links, task};
 
-/// Number of checks without any use after which a group may sleep.
+/// Number of consecutive idle checks after which a group may sleep.
 pub(crate) const LOOKS: u32 = 4;
 
 /// The sleep state of one replica.
@@ -37,7 +37,7 @@ pub(crate) struct Hibernation {
     raft: Raft,
     shared: Arc<ReplicaContext>,
     pub(crate) links: Arc<Links>,
-    /// Time for which a replica that has just woken waits for its leader.
+    /// How long a replica that has just woken waits for its leader.
     grace: Duration,
     /// Time that a follower may take to apply the last entry before it sleeps; the leader waits longer.
     apply_timeout: Duration,
@@ -46,34 +46,34 @@ pub(crate) struct Hibernation {
     /// True if this replica was used since the last check.
     used: AtomicBool,
     attempts: AtomicU64,
-    /// Number of times that somebody wanted this replica to be awake.
+    /// Number of wake requests for this replica.
     wakes: AtomicU64,
-    /// Time at which it last fell asleep; a lease promised before the sleep began no later than this.
+    /// Time at which the replica last fell asleep; any lease granted before the sleep started no later than this.
     asleep_since: Mutex<Option<Instant>>,
     state: Mutex<State>,
-    /// Tells when the state is no longer [`State::Starting`].
+    /// Notified when the state leaves [`State::Starting`].
     started: Notify,
 }
 
 enum State {
-    /// Without ticks until it is its turn to elect, or until it hears of a leader: see `start.rs`.
+    /// No ticks until the replica's turn to elect a leader, or until it hears from a leader; see `start.rs`.
     Starting,
-    /// There will be no use and no entry after `last` for `checks_left` more checks before the group may sleep.
+    /// The group may sleep after `checks_left` more checks that find no use and no entry after `last`.
     Awake { checks_left: u32, last: Option<u64> },
-    /// The leader has asked the members to sleep; any request meanwhile ends the attempt.
+    /// The leader has sent sleep requests to the members; any request meanwhile cancels the attempt.
     Dozing { attempt: u64 },
-    /// Asleep until one of these peers sends a message or gives no sign of life.
+    /// Asleep until one of these peers sends a message or becomes unresponsive.
     Asleep { peers: Arc<[NodeId]> },
 }
 
 /// The reason why a replica wakes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum WakeReason {
-    /// It got a request.
+    /// The replica received a request.
     Used,
-    /// Its leader told it to.
+    /// The leader woke the replica.
     Told,
-    /// This peer is gone.
+    /// This peer was lost.
     Lost(NodeId),
 }
 
@@ -106,12 +106,12 @@ impl Hibernation {
         !self.is_awake.load(Ordering::Acquire) && matches!(*self.state.lock(), State::Starting)
     }
 
-    /// Returns when the replica has started, if there is only one caller.
+    /// Waits until the replica has started. Supports only one caller.
     pub(crate) async fn started(&self) {
         self.started.notified().await;
     }
 
-    /// Gives the replica its first ticks. Returns false if it has them.
+    /// Enables ticks for a starting replica. Returns false if the replica has already started.
     pub(crate) fn start(&self) -> bool {
         if self.is_awake.load(Ordering::Acquire) {
             return false;
@@ -127,7 +127,7 @@ impl Hibernation {
         true
     }
 
-    /// Lets the group sleep although it was used.
+    /// Clears the usage flag, so that the last use does not keep the group awake.
     pub(crate) fn forget_use(&self) {
         self.used.store(false, Ordering::Release);
     }
@@ -136,7 +136,7 @@ impl Hibernation {
         !self.is_awake.load(Ordering::Acquire) && matches!(*self.state.lock(), State::Asleep { .. })
     }
 
-    /// Returns the peers whose signs of life this replica relies on; `None` if it is awake.
+    /// Returns the peers whose liveness this sleeping replica relies on; `None` if the replica is awake.
     pub(crate) fn rests_on(&self) -> Option<Arc<[NodeId]>> {
         if self.is_awake.load(Ordering::Acquire) {
             return None;
@@ -157,7 +157,7 @@ impl Hibernation {
         }
     }
 
-    /// Wakes the replica; returns false if it did not sleep.
+    /// Wakes the replica. Returns false if it was not asleep.
     pub(crate) fn wake(&self, why: WakeReason) -> bool {
         self.wakes.fetch_add(1, Ordering::AcqRel);
         // There is a leader, so the replica need not wait for its turn.
@@ -180,16 +180,17 @@ impl Hibernation {
         };
         let leads = leader == Some(self.shared.node);
         if leads {
-            // All members, because some may have agreed to sleep before others refused.
+            // Wake all members, because some may have agreed to sleep before others declined.
             members.iter().for_each(|member| self.tell(*member));
         }
         if matches!(before, State::Dozing { .. }) {
             return true;
         }
-        tracing::debug!(group = self.shared.group.0, ?why, "wakes");
+        tracing::debug!(group = self.shared.group.0, ?why, "replica woke up");
         self.shared.see_leader(Duration::ZERO);
         let is_orphan = leader.is_some_and(|leader| why == WakeReason::Lost(leader));
-        // This includes the leader, which could otherwise give its vote away before it gets an answer.
+        // This also applies to the leader, which could otherwise grant its vote before it receives a heartbeat
+        // response.
         self.shared.be_silent_for(if is_orphan { Duration::ZERO } else { self.grace });
         if !leads {
             self.hold_elections();
@@ -225,12 +226,12 @@ impl Hibernation {
         });
     }
 
-    /// Returns the number of times that somebody wanted this replica to be awake.
+    /// Returns the number of wake requests for this replica.
     pub(crate) fn wakes(&self) -> u64 {
         self.wakes.load(Ordering::Acquire)
     }
 
-    /// Waits until the state includes the entry `last`, as far as that may be soon.
+    /// Waits briefly until the entry `last` is applied.
     pub(crate) async fn applied(&self, last: u64) {
         let mut metrics = self.raft.metrics();
         let is_applied = async {
@@ -240,33 +241,33 @@ impl Hibernation {
                 }
             }
         };
-        // If it takes longer, the leader is refused.
+        // On timeout, the leader's sleep request is rejected.
         let _ = tokio::time::timeout(self.apply_timeout, is_applied).await;
     }
 
-    /// Handles the leader's request to sleep, which arrived after so many `wakes`.
+    /// Handles the leader's sleep request. `wakes` is the wake count at the time when the request arrived.
     pub(crate) fn asked(&self, leader: NodeId, sleep: v1::Sleep, wakes: u64) -> Result<(), &'static str> {
         if !self.shared.may_sleep {
-            return Err("does not sleep");
+            return Err("the group never sleeps");
         }
         if self.shared.has_just_started() {
-            return Err("has just started");
+            return Err("the replica has just started");
         }
         {
             let metrics = self.raft.metrics();
             let metrics = metrics.borrow_watched();
             let last = Some(sleep.last);
             if metrics.current_leader != Some(leader) || metrics.current_term != sleep.term {
-                return Err("follows another leader");
+                return Err("the replica follows another leader");
             }
             if metrics.last_log_index != last || metrics.last_applied.map(|id| id.index) != last {
-                return Err("is behind");
+                return Err("the replica is behind");
             }
         }
-        if self.fall_asleep(Arc::new([leader]), wakes) { Ok(()) } else { Err("was woken") }
+        if self.fall_asleep(Arc::new([leader]), wakes) { Ok(()) } else { Err("the replica was woken") }
     }
 
-    /// Returns the rest of the lease that was promised before the sleep.
+    /// Returns the remainder of the lease that was granted before the sleep.
     pub(crate) fn lease_left(&self, lease: Duration) -> Duration {
         self.asleep_since
             .lock()
@@ -282,13 +283,13 @@ impl Hibernation {
         }
         *state = State::Asleep { peers };
         self.is_awake.store(false, Ordering::Release);
-        // Under the lock, as a simultaneous wake could otherwise be undone.
+        // Done under the lock, because it could otherwise undo a concurrent wake.
         self.raft.runtime_config().tick(false);
         true
     }
 
-    /// Returns true if the group may try to sleep: nobody used it for [`LOOKS`] checks, and it had no entry since the last
-    /// one.
+    /// Returns true if the group may try to sleep: it was unused for [`LOOKS`] checks, and has no new entry since the
+    /// last check.
     pub(crate) fn is_idle(&self) -> bool {
         let was_used = self.used.swap(false, Ordering::AcqRel);
         let last_index = {
@@ -336,13 +337,13 @@ impl Hibernation {
 }
 
 impl Group {
-    /// Returns true if this replica sleeps: it was idle, and the link to its leader replaces the heartbeats.
+    /// Returns true if this replica is asleep: the group was idle, and the link to the leader replaces the heartbeats.
     pub fn is_asleep(&self) -> bool {
         self.inner.hibernation.is_asleep()
     }
 
-    /// Wakes the group if it sleeps, and waits until this leader may serve, but no longer than the others would take to
-    /// elect another one. Returns at once if the replica is awake or does not lead.
+    /// Wakes the group if it is asleep, and waits until this leader may serve, but no longer than the other voters
+    /// would take to elect a new leader. Returns immediately if the replica is awake or is not the leader.
     pub async fn wake(&self) {
         let hibernation = &self.inner.hibernation;
         hibernation.used();
@@ -358,12 +359,12 @@ impl Group {
                 }
             }
         };
-        // If it takes longer, the next call reports that this replica cannot serve.
+        // On timeout, the next call reports that this replica cannot serve.
         let _ = tokio::time::timeout(hibernation.grace, served).await;
     }
 
-    /// Puts the group to sleep if there is nothing in progress, every member has the whole log, and all agree. Returns
-    /// true if it sleeps.
+    /// Puts the group to sleep if nothing is in progress, every member has the whole log, and all members agree.
+    /// Returns true if the group fell asleep.
     pub(crate) async fn doze(&self) -> bool {
         let hibernation = &self.inner.hibernation;
         let Some((sleep, peers)) = self.may_sleep() else { return false };
@@ -379,7 +380,7 @@ impl Group {
             futures_util::future::join_all(requests).await.into_iter().all(|answer| answer.is_some());
         let sleeps = all_agree && hibernation.finish(attempt, peers.into());
         if sleeps {
-            tracing::debug!(group = self.id().0, "sleeps");
+            tracing::debug!(group = self.id().0, "group fell asleep");
         } else {
             hibernation.wake(WakeReason::Used);
         }
@@ -398,7 +399,7 @@ impl Group {
             && status.applied_index == Some(last);
         let peers = status.voters.iter().chain(&status.learners).copied().filter(|peer| *peer != shared.node);
         let peers: Vec<NodeId> = peers.collect();
-        // Each of them will have to agree.
+        // Every peer will have to agree.
         let level = |peer: &NodeId| {
             status.matched.get(peer) == Some(&last) && self.inner.hibernation.links.is_up(*peer)
         };

@@ -1,9 +1,9 @@
-//! The leader of a group, as long as it can serve.
+//! Tracks whether a group has a leader that can serve.
 //!
-//! openraft names the last elected leader until another one is elected. Without a majority that never happens: Pre-Vote
-//! keeps followers from becoming candidates, and a leader whose followers are gone goes on leading. So a leader counts
-//! only while there are signs of it: a majority answers it, or this follower hears it. For a sleeping group, which sends
-//! nothing, the links stand for both; nobody is woken by the question.
+//! openraft reports the last elected leader until another is elected. Without a quorum that never happens: Pre-Vote
+//! keeps followers from becoming candidates, and a leader that has lost its followers remains leader. So a leader
+//! counts only while there is contact: a quorum responds to this leader, or this follower hears from it. A sleeping
+//! group sends nothing, so the links are used instead in both cases; the check wakes no replica.
 
 use std::collections::BTreeSet;
 
@@ -15,8 +15,8 @@ use crate::group::{Group, Inner};
 use crate::types::Types;
 
 impl Group {
-    /// Returns the leader, if it can serve as far as this replica knows. A leader that is lost counts for three more
-    /// election time-outs, in which another one is usually elected.
+    /// Returns the leader if, as far as this replica knows, it can serve. A lost leader is still reported for three
+    /// election timeouts, during which a new leader is usually elected.
     pub fn leader(&self) -> Option<NodeId> {
         if self.inner.shared.stopped().is_some() {
             return None;
@@ -30,8 +30,8 @@ impl Group {
         metrics.current_leader.filter(|_| self.is_led(metrics))
     }
 
-    /// Returns true while there are signs of a leader. During an election nobody leads, but the last signs still count, so
-    /// that nobody notices it.
+    /// Returns true if there was recent leader contact. During an election there is no leader, but the last contact
+    /// still counts, so that a normal election goes unnoticed.
     pub(crate) fn is_led(&self, metrics: &RaftMetrics<Types>) -> bool {
         let Inner { shared, hibernation, config, .. } = &*self.inner;
         let within = config.leaderless_after();

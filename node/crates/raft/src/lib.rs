@@ -1,13 +1,13 @@
 //! Many Raft groups on one node; the only crate that uses openraft.
 //!
-//! [`Groups`] holds the node's replicas. Each is a [`Group`], which takes proposals and tells if it may serve reads. A
-//! [`Replica`] defines the meaning of the entries, and the caller of [`Links::attach`] transports the frames: commands,
-//! replies and frames are opaque here, and no transport is named.
+//! [`Groups`] holds the node's replicas. Each is a [`Group`], which accepts proposals and reports whether it may serve
+//! reads. A [`Replica`] defines the meaning of the entries, and the caller of [`Links::attach`] transports the frames.
+//! Commands, replies and frames are opaque to this crate, which is independent of the transport.
 //!
-//! Data on disk and on the wire uses `banyan.v1` from raft.proto, never a type of openraft.
+//! Data on disk and on the wire uses `banyan.v1` from raft.proto, never an openraft type.
 //!
-//! Invariants: nothing is acknowledged before it is on the disks of a majority; the log is purged only up to the
-//! durable state; every proposal is answered exactly once; every queue is bounded.
+//! Invariants: nothing is acknowledged before it is on disk on a quorum; the log is purged only up to the durable
+//! state; every proposal completes exactly once; every queue is bounded.
 
 pub use renamed::*;
 

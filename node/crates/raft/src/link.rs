@@ -1,8 +1,9 @@
-//! The links to the other nodes. Each peer has one outgoing queue and one table of unanswered requests.
+//! The links to the other nodes. Each peer has one outgoing queue and one table of pending requests.
 //!
-//! A link has two lanes: heartbeats, votes and answers overtake entries and snapshot chunks, so that a full queue never
-//! costs a leader its lease. Entries are read from the log only when there is room for them: the queue is bounded, and
-//! nothing in it is dropped while the link is up. When the link ends, all unanswered requests fail at once.
+//! A link has two priorities: heartbeats, votes and responses overtake entries and snapshot chunks, so that a full
+//! queue never costs a leader its lease. Entries are read from the log only when the queue has capacity for them, so
+//! the queue is bounded and drops nothing while the link is up. When the link closes, all pending requests fail
+//! immediately.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::fmt;
@@ -29,9 +30,9 @@ const FRAME_MESSAGES: usize = 512;
 const MESSAGE_BYTES: usize = 64;
 const PING: Body = Body::Rest(v1::Rest::Ping as i32);
 
-/// Handles the incoming requests: the groups of this node.
+/// Handles incoming requests; implemented by `Groups`.
 pub(crate) trait RequestHandler: Send + Sync {
-    /// Must not block; the answer is sent with [`Connection::reply`].
+    /// Handles one request without blocking. The response is sent with [`Connection::reply`].
     fn request(&self, connection: &Arc<Connection>, group: GroupId, correlation: u64, body: Body);
     fn up(&self, peer: NodeId);
     fn down(&self, peer: NodeId, connection: u64);
@@ -94,7 +95,7 @@ impl Links {
         self.connections.read().contains_key(&peer)
     }
 
-    /// Returns a number for a stream of appends that is unique among these links.
+    /// Returns an append stream id that is unique among these links.
     pub(crate) fn next_stream(&self) -> u64 {
         self.streams.fetch_add(1, Ordering::Relaxed)
     }
@@ -153,17 +154,17 @@ impl fmt::Debug for Links {
     }
 }
 
-/// Both halves of one link. When either half is dropped, the link is down and all unanswered requests fail.
+/// Both halves of one link. Dropping either half closes the link and fails all pending requests.
 #[derive(Debug)]
 pub struct Link {
-    /// The frames to send, in order. The transport should take the next one only when it can send it, because frames
-    /// fill up meanwhile.
+    /// The frames to send, in order. The transport should poll for the next frame only when it can send it, because
+    /// more messages are batched into the frame meanwhile.
     pub outgoing: FrameStream,
-    /// Takes the received frames.
+    /// The sink for received frames.
     pub incoming: FrameSink,
 }
 
-/// The frames to send, as a stream that ends when the link is replaced or closed. Frames have about 1 MiB at most,
+/// The frames to send, as a stream that ends when the link is replaced or closed. A frame has at most about 1 MiB,
 /// unless a single entry is larger; `hello` is never set.
 #[derive(Debug)]
 pub struct FrameStream {
@@ -186,8 +187,8 @@ impl Stream for FrameStream {
             return Poll::Pending;
         }
         if !self.yielded {
-            // Lets other tasks queue their messages first. That reduces the number of frames to a third, and the
-            // processor time of a write by about 4 %.
+            // Yield so that other tasks can queue their messages first. This cuts the number of frames to a third, and
+            // the CPU time of a write by about 4 %.
             self.yielded = true;
             drop(state);
             cx.waker().wake_by_ref();
@@ -201,7 +202,7 @@ impl Stream for FrameStream {
     }
 }
 
-/// Takes the received frames.
+/// The sink for received frames.
 #[derive(Debug)]
 pub struct FrameSink {
     end: LinkGuard,
@@ -216,7 +217,7 @@ impl FrameSink {
         let mut owner = None;
         for message in frame.messages {
             let Some(body) = message.body else {
-                tracing::warn!(peer = %connection.peer, "raft message of an unknown kind");
+                tracing::warn!(peer = %connection.peer, "ignoring a raft message of unknown type");
                 continue;
             };
             let group = GroupId(message.group);
@@ -280,7 +281,7 @@ struct State {
     bulk_bytes: usize,
     reader: Option<Waker>,
     room: Vec<Waker>,
-    /// Ordered, so that requests fail in the order in which they were sent when the link ends.
+    /// Ordered, so that requests fail in the order in which they were sent when the link closes.
     unanswered: BTreeMap<u64, oneshot::Sender<Body>>,
     next: u64,
 }
@@ -298,7 +299,7 @@ impl State {
                 self.bulk_bytes += bytes;
                 self.bulk.push_back((bytes, message));
             }
-            // Goes after the appends of its stream.
+            // Must not overtake the appends of its stream.
             Some(Body::End(_)) => self.bulk.push_back((0, message)),
             _ => self.urgent.push_back(message),
         }
@@ -331,8 +332,8 @@ impl State {
 }
 
 impl Connection {
-    /// Sends a request. The answer resolves to `None` if the link ends first. Returns `None` if the link has already
-    /// ended.
+    /// Sends a request. The response resolves to `None` if the link closes first. Returns `None` if the link is already
+    /// closed.
     pub(crate) fn request(self: &Arc<Self>, group: GroupId, body: Body) -> Option<PendingReply> {
         let (sender, receiver) = oneshot::channel();
         let (correlation, reader) = {
@@ -356,17 +357,17 @@ impl Connection {
         self.send(v1::RaftMessage { group: group.0, correlation, reply: true, body: Some(body) });
     }
 
-    /// Sends a message that needs no answer.
+    /// Sends a one-way message.
     pub(crate) fn tell(&self, group: GroupId, body: Body) {
         self.send(v1::RaftMessage { group: group.0, correlation: 0, reply: false, body: Some(body) });
     }
 
-    /// Asks for a sign of life.
+    /// Sends a liveness probe.
     pub(crate) fn ping(&self) {
         self.tell(GroupId(0), PING);
     }
 
-    /// Returns the time of the last sign of life.
+    /// Returns the time at which the last frame arrived.
     pub(crate) fn heard(&self) -> Instant {
         *self.heard.lock()
     }
@@ -403,7 +404,7 @@ impl Connection {
     fn answered(&self, correlation: u64, body: Body) {
         let sender = self.state.lock().unanswered.remove(&correlation);
         if let Some(sender) = sender {
-            // The request may have reached its time limit at this very moment.
+            // The request may have just timed out.
             let _ = sender.send(body);
         }
     }
@@ -424,7 +425,7 @@ impl Connection {
     }
 }
 
-/// A request without an answer so far; it is forgotten when dropped.
+/// A request that awaits its response. Dropping it removes the request from the pending table.
 pub(crate) struct PendingReply {
     connection: Arc<Connection>,
     correlation: u64,
@@ -435,7 +436,7 @@ pub(crate) struct PendingReply {
 impl Future for PendingReply {
     type Output = Option<Body>;
 
-    /// Resolves to `None` if the link ended.
+    /// Resolves to `None` if the link has closed.
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Body>> {
         let answer = Pin::new(&mut self.receiver).poll(cx).map(Result::ok);
         self.answered |= answer.is_ready();
@@ -489,7 +490,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_full_queue_says_so_and_wakes_who_waits() {
+    async fn a_full_queue_applies_backpressure_and_wakes_waiting_tasks() {
         let links = Links::new(1_000);
         let mut link = links.attach(NodeId(2));
         let connection = links.get(NodeId(2)).expect("attached");
@@ -506,7 +507,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whatever_is_unanswered_fails_at_once_when_the_link_ends() {
+    async fn pending_requests_fail_immediately_when_the_link_closes() {
         let links = Links::new(1_000);
         let Link { outgoing, incoming } = links.attach(NodeId(2));
         let connection = links.get(NodeId(2)).expect("attached");
@@ -532,7 +533,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_answer_finds_its_request_and_a_late_one_is_dropped() {
+    async fn a_response_is_matched_to_its_request_and_a_late_one_is_dropped() {
         let links = Links::new(1_000);
         let link = links.attach(NodeId(2));
         let connection = links.get(NodeId(2)).expect("attached");

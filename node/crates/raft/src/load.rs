@@ -1,14 +1,14 @@
-//! Creates replicas with an initial state: for a group that is founded from a backup, or split off from another group.
+//! Creates replicas with an initial state, for a group that is restored from a backup or split off from another group.
 //!
-//! Every founding replica loads the same file before its group starts, or uses the state that the other group's replica
-//! has left for it on the same node ([`first_state`], [`Groups::adopt`]). It is then in the same position as a replica
-//! that was founded as usual, has applied the founding entry (term 0, index 0: the members) and has purged it; only its
-//! state is not empty. For openraft it is a replica like any other. It has members, so the group is not founded again;
-//! the first leader writes at index 1; and the log begins after an entry that can no longer be sent, so a node that
-//! joins later with an empty state gets a snapshot, never only the log.
+//! Every initial member loads the same file before its group starts, or uses the state that the other group's replica
+//! has left for it on the same node ([`first_state`], [`Groups::adopt`]). The replica is then equivalent to one that
+//! was initialized normally, has applied the initial entry (term 0, index 0: the membership) and has purged it, except
+//! that its state is not empty. openraft treats it like any other replica. It has a membership, so the group is not
+//! initialized again; the first leader writes at index 1; and the log starts after an entry that can no longer be sent,
+//! so a node that joins later with an empty state gets a snapshot, never only the log.
 //!
-//! The purged id is written last and is on disk when [`Groups::load`] returns. After a crash before that, the log is
-//! empty and the load starts from the beginning; after it, calling again changes nothing.
+//! The purged id is written last and is on disk when [`Groups::load`] returns. After a crash before that point, the log
+//! is empty and the load starts over; after that point, calling again changes nothing.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -28,10 +28,10 @@ use crate::types::{LogId, Membership, StoredMembership};
 use crate::{Groups, StartError, task};
 
 impl Groups {
-    /// Loads the state in `file` into this node's founding replica of `group`. The file is a [`crate::Copy`] of the
-    /// same group of any cluster. `ranges` are those of the replica; `voters` are the founding members, which must all
-    /// load the same file. Call it before [`Groups::start`]. Does nothing if the replica is not new, as it was loaded
-    /// before.
+    /// Loads the state in `file` into this node's initial replica of `group`. The file is a [`crate::Copy`] of the same
+    /// group of any cluster. `ranges` are the replica's key ranges; `voters` are the initial members, which must all
+    /// load the same file. Call before [`Groups::start`]. Does nothing if the replica is not new, because it has then
+    /// already been loaded.
     ///
     /// # Errors
     /// [`StartError`]; unless storage has failed, the replica is unchanged.
@@ -75,7 +75,7 @@ impl Groups {
         })
     }
 
-    /// Returns true if this node has a state of `group`, whether it was founded, loaded or received.
+    /// Returns true if this node has state for `group`, whether initialized, loaded or received.
     ///
     /// # Errors
     /// [`StartError`].
@@ -108,7 +108,7 @@ impl Groups {
             if !log.is_new() {
                 return Ok(true);
             }
-            // The records are among the other group's changes until these are on disk.
+            // The records were written as changes of the other group, and may not be on disk yet.
             let state = self.store().state(group);
             let read = task::blocking(move || {
                 state.make_durable().map_err(io::Error::other)?;
@@ -125,8 +125,8 @@ impl Groups {
     }
 }
 
-/// Adds the initial position of `group` to a batch of the group `of` that contains the initial records of `group`. The
-/// records may use the same features as the state that they come from; `state` shows that state as it is before the
+/// Adds the initial log position of `group` to a batch of the group `of` that contains the initial records of `group`.
+/// The records may use the same features as the state that they come from; `state` is a view of that state before the
 /// batch. The batch must be the same on all nodes in `voters`.
 ///
 /// # Errors
@@ -141,7 +141,7 @@ pub fn first_state(
     Ok(())
 }
 
-/// Returns the id of the entry with which a group is founded.
+/// Returns the id of a group's initial entry.
 fn founding() -> LogId {
     LogId::new_term_index(0, 0)
 }
@@ -155,8 +155,8 @@ fn founded(voters: BTreeSet<NodeId>, features: Vec<v1::Feature>) -> AppliedState
     }
 }
 
-/// Installs the file and replaces its position in the log of the other cluster, and that cluster's members. The
-/// features in use stay.
+/// Installs the file, and replaces the log position and membership that it has from the source cluster. The enabled
+/// features are kept.
 fn install(
     group: GroupId,
     state: &GroupState,

@@ -1,5 +1,5 @@
-//! openraft's log on top of [`GroupLog`]: entries in our own encoding, with the vote and the purged id stored beside
-//! them.
+//! openraft's log on top of [`GroupLog`]: entries in Banyan's own encoding, with the vote and the purged id stored next
+//! to them.
 
 use std::fmt::Debug;
 use std::io;
@@ -22,7 +22,7 @@ use crate::wire;
 const VOTE: &str = "vote";
 const PURGED: &str = "purged";
 
-/// Bytes read for one append request or one step of applying; at least one entry is read.
+/// Byte limit for the entries read for one append request or one apply step; at least one entry is read.
 const READ_BYTES: usize = 512 << 10;
 
 /// The log of one group, and its reader: clones share the log.
@@ -50,7 +50,7 @@ impl Log {
             Some(bytes) => Some(wire::log_id_from(decode::<v1::LogId>(&bytes)?)),
             None => None,
         };
-        // After a crash purged entries may be back, or the log may end before the snapshot that replaced it.
+        // After a crash, purged entries may reappear, or the log may end before the snapshot that replaced it.
         if let Some(purged) = purged
             && log.bounds().purged < Some(purged.index)
         {
@@ -65,12 +65,13 @@ impl Log {
         })
     }
 
-    /// Returns the index after the last appended entry, for reading without a handle of the store.
+    /// Returns the index after the last appended entry, in a form that can be read without a store handle.
     pub(crate) fn end(&self) -> Arc<AtomicU64> {
         self.end.clone()
     }
 
-    /// Returns true if this replica has ever voted or followed: it may then have promised a lease before it stopped.
+    /// Returns true if this replica has ever voted or followed a leader, and so may have granted a lease before it
+    /// stopped.
     pub(crate) fn has_vote(&self) -> bool {
         self.meta.lock().vote.is_some()
     }
@@ -203,7 +204,7 @@ impl RaftLogStorage<Types> for Log {
     }
 
     async fn purge(&mut self, up_to: LogId) -> io::Result<()> {
-        // The id is stored first: a log that begins after an unknown entry could not be read again.
+        // The id is stored first, because a log that starts after an unknown entry could not be reopened.
         let bytes = wire::log_id_to(up_to).encode_to_vec().into();
         self.log.put_meta(PURGED, bytes).await.map_err(io::Error::other)?;
         self.meta.lock().purged = Some(up_to);

@@ -106,7 +106,8 @@ impl AppliedState {
         self.write_features(group, batch);
     }
 
-    /// Refuses a state that may use features unknown to `release`: their data would be lost when a record is rewritten.
+    /// Rejects a state that may use features unknown to `release`, because their data would be lost when a record is
+    /// rewritten.
     pub(crate) fn checked(self, release: &Release) -> io::Result<AppliedState> {
         release.check(&self.features).map_err(io::Error::other)?;
         Ok(self)
@@ -131,12 +132,11 @@ pub(crate) struct Machine {
     pub(crate) expects_all: bool,
 }
 
-/// Refuses an entry that does not directly follow the previous one, because the missing entries would be missing in the
-/// state.
+/// Rejects an entry that does not directly follow the previous one, because the state would lack the skipped entries.
 fn follows(last: Option<u64>, index: u64) -> Result<(), String> {
     match last {
         Some(last) if index != last + 1 => {
-            Err(format!("the log has a hole: entry {index} came where {} was to come", last + 1))
+            Err(format!("gap in the log: found entry {index}, expected entry {}", last + 1))
         }
         _ => Ok(()),
     }
@@ -170,7 +170,7 @@ impl Machine {
         self.applied.last.map(|last| last.index)
     }
 
-    /// Applies the collected entries as one batch, then answers them.
+    /// Applies the collected entries as one batch, then sends their replies.
     fn commit(&mut self, pending: PendingBatch) -> io::Result<()> {
         let Some(last) = pending.last else {
             return Ok(());
@@ -200,7 +200,8 @@ impl Machine {
         if more_features {
             self.shared.features.lock().clone_from(&self.applied.features);
         }
-        // First, because a new leader is ready once its term is applied, and must not take this batch for its own.
+        // Called first, because a new leader is ready once its term is applied, and must not mistake this batch for its
+        // own.
         self.source.replica.applied();
         self.shared.set_applied(Some(last));
 
@@ -234,7 +235,7 @@ impl Machine {
         let reason = match applied {
             Ok(Ok(replies)) if replies.len() == pending.commands.len() => return Ok(replies),
             Ok(Ok(replies)) => {
-                format!("apply gave {} replies to {} commands {range}", replies.len(), pending.commands.len())
+                format!("apply returned {} replies for {} commands {range}", replies.len(), pending.commands.len())
             }
             Ok(Err(stop)) => match stop.command.and_then(|command| indices.get(command)) {
                 Some(index) => format!("apply stopped at entry {index}: {stop}"),
@@ -333,7 +334,8 @@ impl RaftStateMachine<Types> for Machine {
         Fence { applied: self.applied.clone(), source: self.source.clone() }
     }
 
-    /// Replaces the state and returns its exact position; durable when it returns.
+    /// Replaces the state with the snapshot and checks that its position matches `meta`. The state is durable on
+    /// return.
     async fn install_snapshot(&mut self, meta: &Meta, content: Content) -> io::Result<()> {
         let source = self.source.clone();
         let dir = self.shared.snapshot_dir.clone();
@@ -345,7 +347,7 @@ impl RaftStateMachine<Types> for Machine {
         let applied = installed.map_err(|error| self.stop(format!("cannot install a snapshot: {error}")))?;
         if applied.meta() != *meta {
             return Err(self.stop(format!(
-                "the snapshot holds {:?}, announced was {:?}",
+                "snapshot metadata mismatch: found {:?}, expected {:?}",
                 applied.meta(),
                 meta
             )));
@@ -358,8 +360,8 @@ impl RaftStateMachine<Types> for Machine {
         Ok(())
     }
 
-    /// Describes the snapshot that a follower would get; the copy is made when a follower needs it. This never allows
-    /// the log to be purged further: only the report of [`Fence`] does.
+    /// Describes the snapshot that a follower would get; the file is written only when a follower needs it. This method
+    /// never allows the log to be purged further; only [`Fence`] does.
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         Ok(self.applied.last.is_some().then(|| Snapshot {
             meta: snapshot::offered(&self.shared, &self.source, self.applied.meta()),

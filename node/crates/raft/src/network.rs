@@ -1,7 +1,7 @@
 //! openraft's network: each message becomes one request on the link to the receiving node.
 //!
-//! All failures are reported as `Unreachable`: openraft then waits before it retries, and the return of the link ends
-//! the wait.
+//! All failures are reported as `Unreachable`. openraft then backs off before it retries, and a reconnection resets the
+//! backoff.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -34,23 +34,23 @@ use crate::snapshot::{self, Content, TransferError};
 use crate::types::{LogId, Types, Vote};
 use crate::wire;
 
-/// Maximum number of unanswered append requests of one stream.
+/// Maximum number of append requests in flight on one stream.
 pub(crate) const APPENDS_IN_FLIGHT: usize = 32;
-/// A stream is given up if its oldest request is unanswered for this long. openraft's own option contains the heartbeat
-/// interval, which would end streams under load.
+/// A stream is abandoned if its oldest request gets no response for this long. openraft's own option carries the
+/// heartbeat interval, which would abort streams under load.
 const STREAM_IDLE: Duration = Duration::from_millis(1_500);
 
-/// Time for which a stream of appends waits for the link to a node that is away, and so the interval between attempts.
+/// How long an append stream waits for the link to a disconnected node, and therefore also the retry interval.
 const ABSENT: Duration = Duration::from_secs(1);
 
-/// Time after which a follower that serves no reads learns at the latest that its last entries are committed.
+/// Maximum delay before a follower that serves no reads learns that its last entries are committed.
 const COMMIT_DELAY: Duration = Duration::from_millis(20);
 
 /// Creates the clients of one group.
 pub(crate) struct Network {
     pub(crate) links: Arc<Links>,
     pub(crate) shared: Arc<ReplicaContext>,
-    /// The index after the last entry of this node's log; `None` if followers must learn of each commit at once.
+    /// The index after the last entry of this node's log; `None` if followers must learn of each commit immediately.
     pub(crate) log_end: Option<Arc<AtomicU64>>,
 }
 
@@ -60,7 +60,7 @@ pub(crate) struct Peer {
     shared: Arc<ReplicaContext>,
     log_end: Option<Arc<AtomicU64>>,
     target: NodeId,
-    /// True if it sends single heartbeats instead of append streams.
+    /// True if this client sends single heartbeats instead of append streams.
     heartbeats: bool,
 }
 
@@ -96,12 +96,12 @@ impl Peer {
 
     async fn call(&self, body: Body, limit: Duration) -> Result<Body, Unreachable<Types>> {
         let request =
-            self.connection()?.request(self.shared.group, body).ok_or_else(|| unreachable("link ended"))?;
+            self.connection()?.request(self.shared.group, body).ok_or_else(|| unreachable("link closed"))?;
         match tokio::time::timeout(limit, request).await {
             Ok(Some(Body::Refused(why))) => Err(unreachable(why)),
             Ok(Some(reply)) => Ok(reply),
-            Ok(None) => Err(unreachable("link ended")),
-            Err(_) => Err(unreachable("no answer")),
+            Ok(None) => Err(unreachable("link closed")),
+            Err(_) => Err(unreachable("request timed out")),
         }
     }
 
@@ -113,7 +113,7 @@ impl Peer {
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         match self.call(Body::Vote(wire::vote_request_to(request, pre_vote)), limit).await? {
             Body::VoteReply(reply) => Ok(wire::vote_reply_from(reply).map_err(unreachable)?),
-            _ => Err(unreachable("an answer of another kind").into()),
+            _ => Err(unreachable("unexpected response type").into()),
         }
     }
 }
@@ -127,7 +127,7 @@ impl NetVote<Types> for Peer {
         self.ask_vote(request, false, option.soft_ttl()).await
     }
 
-    /// Replaces the trait's default, which counts unreachable nodes as votes in favour.
+    /// Overrides the trait's default, which counts unreachable nodes as granted votes.
     async fn pre_vote(
         &mut self,
         request: VoteRequest<Types>,
@@ -147,13 +147,13 @@ impl NetTransferLeader<Types> for Peer {
             Body::TransferReply(reply) => {
                 Ok(wire::transfer_reply_from(reply, &request).map_err(unreachable)?)
             }
-            _ => Err(unreachable("an answer of another kind").into()),
+            _ => Err(unreachable("unexpected response type").into()),
         }
     }
 }
 
 impl NetBackoff<Types> for Peer {
-    /// Only applies while the link is up and the node refuses; the return of a link resets it.
+    /// Applies only while the link is up and the peer rejects requests; a reconnection resets the backoff.
     fn backoff(&self) -> Option<Backoff> {
         let waits = [50, 100, 200].map(Duration::from_millis);
         Some(Backoff::new(waits.into_iter().chain(std::iter::repeat(Duration::from_millis(400)))))
@@ -178,7 +178,7 @@ impl NetSnapshot<Types> for Peer {
                 Ok(vote) => Ok(SnapshotResponse::new(vote)),
                 Err(why) => {
                     if let TransferError::Broken(why) = &why {
-                        tracing::warn!(group = self.shared.group.0, peer = %self.target, why, "snapshot not sent");
+                        tracing::warn!(group = self.shared.group.0, peer = %self.target, why, "failed to send snapshot");
                     }
                     Err(unreachable(why).into())
                 }
@@ -206,8 +206,8 @@ impl NetStreamAppend<Types> for Peer {
             return Box::pin(std::future::ready(opened.map_err(RPCError::from)));
         }
         Box::pin(async move {
-            // openraft only waits while it reads from a stream. If opening one failed at once, openraft would
-            // immediately try again.
+            // openraft backs off only while it reads from a stream. If opening a stream failed immediately, openraft
+            // would retry in a busy loop.
             let connection = self.links.wait_for(self.target, ABSENT).await;
             let connection = connection.ok_or_else(|| unreachable("no link"))?;
             let pace = CommitPace::new(self.log_end.clone());
@@ -221,7 +221,7 @@ impl NetStreamAppend<Types> for Peer {
 
 type AppendItem = Result<StreamAppendResult<Types>, RPCError<Types>>;
 
-/// Sends a heartbeat: one request with one answer, on the lane that nothing delays.
+/// Sends each heartbeat as a single request, through the high-priority queue.
 fn single<S>(
     connection: Arc<Connection>,
     group: GroupId,
@@ -235,10 +235,10 @@ where
         let prev = request.prev_log_id;
         let reply = connection.request(group, Body::Append(wire::append_to(request, 0, true)));
         async move {
-            let reply = reply.ok_or_else(|| unreachable("link ended"))?;
+            let reply = reply.ok_or_else(|| unreachable("link closed"))?;
             match tokio::time::timeout(limit, reply).await {
                 Ok(body) => append_answer(body, prev),
-                Err(_) => Err(unreachable("no answer to a heartbeat").into()),
+                Err(_) => Err(unreachable("heartbeat timed out").into()),
             }
         }
     })
@@ -248,12 +248,12 @@ fn append_answer(body: Option<Body>, prev: Option<LogId>) -> AppendItem {
     match body {
         Some(Body::AppendReply(reply)) => Ok(wire::append_reply_from(reply, prev).map_err(unreachable)?),
         Some(Body::Refused(why)) => Err(unreachable(why).into()),
-        Some(_) => Err(unreachable("an answer of another kind").into()),
-        None => Err(unreachable("link ended").into()),
+        Some(_) => Err(unreachable("unexpected response type").into()),
+        None => Err(unreachable("link closed").into()),
     }
 }
 
-/// Pipelined appends with their answers in order.
+/// Pipelined appends, with their responses in order.
 struct AppendStream<S> {
     connection: Arc<Connection>,
     shared: Arc<ReplicaContext>,
@@ -324,7 +324,7 @@ where
                     let prev = request.prev_log_id;
                     let body = Body::Append(wire::append_to(request, this.stream, false));
                     let Some(answer) = this.connection.request(this.shared.group, body) else {
-                        return this.fail("link ended");
+                        return this.fail("link closed");
                     };
                     if this.in_flight.is_empty() {
                         this.idle.as_mut().reset(Instant::now() + STREAM_IDLE);
@@ -337,38 +337,38 @@ where
             if this.input.is_none() {
                 return Poll::Ready(None);
             }
-            // Only the closed link shows it: there is no request in flight whose answer could fail.
-            return if this.connection.is_closed() { this.fail("link ended") } else { Poll::Pending };
+            // No request is in flight that could fail, so the link itself must be checked.
+            return if this.connection.is_closed() { this.fail("link closed") } else { Poll::Pending };
         };
-        // openraft purges no entry that a stream may still read. Without a stream, it sends this follower the state.
+        // openraft never purges an entry that a stream may still read. Once the stream is closed, openraft sends this
+        // follower a snapshot.
         if this.shared.lets_go_of(oldest.prev) {
-            return this.fail("slower than the log may be long");
+            return this.fail("the follower lags beyond the log size limit");
         }
         if let Poll::Ready(body) = Pin::new(&mut oldest.answer).poll(cx) {
             let answer = append_answer(body, oldest.prev);
             this.in_flight.pop_front();
-            // An answer is a sign of life, so the time limit starts again.
+            // A response shows that the peer is alive, so the timeout restarts.
             this.idle.as_mut().reset(Instant::now() + STREAM_IDLE);
             this.failed = !matches!(answer, Ok(Ok(_)));
             return Poll::Ready(Some(answer));
         }
         if this.idle.as_mut().poll(cx).is_ready() {
-            return this.fail("no answer to an append");
+            return this.fail("append timed out");
         }
         Poll::Pending
     }
 }
 
-/// Lets a follower learn with the next entries that the last ones are committed.
+/// Delays commit notifications so that they are piggybacked on the next entries.
 ///
-/// openraft's input has a request without entries as soon as more is committed. Each request has the newest state at the
-/// time when it is taken, so it is enough to take it later.
+/// openraft's input yields a request without entries as soon as the commit index advances. Each request reflects the
+/// latest state at the time when it is polled, so polling later is enough.
 struct CommitPace {
     log_end: Option<Arc<AtomicU64>>,
     /// The index after the last entry that was sent.
     sent_end: u64,
-    /// True if the input had nothing more when it was last asked: then it can only have entries that are new in the log,
-    /// or none.
+    /// True if the input was drained when it was last polled. Any entries that it yields next are then new in the log.
     has_all: bool,
     is_waiting: bool,
     due: Pin<Box<Sleep>>,
@@ -386,14 +386,14 @@ impl CommitPace {
         self.has_all = false;
     }
 
-    /// Returns true if the input need not be asked yet; the task is woken when it must be.
+    /// Returns true if the input need not be polled yet; the task is woken when it must be.
     fn waits(&mut self, cx: &mut Context<'_>) -> bool {
         let Some(log_end) = &self.log_end else { return false };
         if !self.has_all || log_end.load(Ordering::Acquire) > self.sent_end {
             self.is_waiting = false;
             return false;
         }
-        // A time that was set before may come sooner; to set it again costs more than the request.
+        // A timer that is already set may fire early, but resetting it costs more than the extra request.
         if !self.is_waiting && self.due.deadline() <= Instant::now() {
             self.due.as_mut().reset(Instant::now() + COMMIT_DELAY);
         }
@@ -416,16 +416,16 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_commit_waits_for_the_next_entries_or_a_moment() {
+    async fn a_commit_notification_waits_for_the_next_entries_or_a_short_delay() {
         let log_end = Arc::new(AtomicU64::new(5));
         let mut pace = CommitPace::new(Some(log_end.clone()));
         let mut cx = Context::from_waker(std::task::Waker::noop());
-        assert!(!pace.waits(&mut cx), "the input was not asked yet");
+        assert!(!pace.waits(&mut cx), "the input was not polled yet");
         (pace.sent_end, pace.has_all) = (5, true);
         tokio::time::advance(Duration::from_secs(1)).await;
-        assert!(pace.waits(&mut cx), "there is at most a commit to tell");
+        assert!(pace.waits(&mut cx), "only a commit notification can be pending");
         log_end.store(6, Ordering::Release);
-        assert!(!pace.waits(&mut cx), "a new entry takes the commit along");
+        assert!(!pace.waits(&mut cx), "a new entry carries the commit index");
         (pace.sent_end, pace.has_all) = (6, true);
         let mut asked =
             std::future::poll_fn(|cx| if pace.waits(cx) { Poll::Pending } else { Poll::Ready(()) });

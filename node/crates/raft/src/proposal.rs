@@ -1,5 +1,5 @@
-//! The answer to a proposal. Every proposer is answered exactly once: openraft drops the responders of entries whose
-//! outcome it does not know, and a dropped responder answers "outcome unknown".
+//! The result of a proposal. Every proposal completes exactly once: openraft drops the responders of entries whose
+//! outcome it does not know, and a dropped responder reports "outcome unknown".
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -38,7 +38,7 @@ impl<T> Drop for Answer<T> {
     }
 }
 
-/// Translates openraft's answer for the proposer.
+/// Converts openraft's result for the proposer.
 pub(crate) fn outcome(result: Option<ClientWriteResult<Types>>) -> Result<Bytes, ProposeError> {
     match result {
         Some(Ok(response)) => Ok(response.data.0),
@@ -54,7 +54,7 @@ pub(crate) fn outcome(result: Option<ClientWriteResult<Types>>) -> Result<Bytes,
         // The entry was appended here and removed by another leader, or never processed further: it may have been
         // committed.
         Some(Err(ClientWriteError::LogEntryDiscarded(_))) | None => Err(ProposeError::Unknown),
-        // Neither can happen for an ordinary command; "unknown" is always a safe answer.
+        // Neither can happen for a normal command, and "unknown" is always a safe result.
         Some(Err(ClientWriteError::ChangeMembershipError(_) | ClientWriteError::PreconditionFailed(_))) => {
             Err(ProposeError::Unknown)
         }
@@ -68,7 +68,7 @@ pub(crate) struct InFlight {
     bytes: AtomicUsize,
 }
 
-/// One proposal's part of the limits, returned when dropped.
+/// One proposal's share of the limits, released on drop.
 #[derive(Debug)]
 pub(crate) struct ProposalPermit {
     of: Arc<InFlight>,
@@ -76,8 +76,8 @@ pub(crate) struct ProposalPermit {
 }
 
 impl InFlight {
-    /// Reserves a part of the limits; `None` if one of them is reached. A single command may exceed the limit of bytes
-    /// if nothing else is in flight, as it could never be proposed otherwise.
+    /// Reserves a share of the limits; returns `None` if either limit is reached. A single command may exceed the byte
+    /// limit if nothing else is in flight, because it could never be proposed otherwise.
     pub(crate) fn take(
         self: &Arc<Self>,
         bytes: usize,
@@ -87,7 +87,7 @@ impl InFlight {
         let share = ProposalPermit { of: self.clone(), bytes };
         let count = self.count.fetch_add(1, Ordering::Relaxed);
         let bytes_before = self.bytes.fetch_add(bytes, Ordering::Relaxed);
-        // If refused, the share is dropped here, which returns both amounts.
+        // On rejection the permit is dropped here, which releases both amounts.
         (count < count_max && (bytes_before == 0 || bytes_before + bytes <= bytes_max)).then_some(share)
     }
 
@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_limits_refuse_and_a_share_comes_back() {
+    fn both_limits_reject_and_a_dropped_permit_is_released() {
         let in_flight = Arc::new(InFlight::default());
         let first = in_flight.take(100, 2, 50).expect("alone, a command may be larger than the limit");
         assert!(in_flight.take(1, 2, 50).is_none(), "bytes");
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dropped_answer_is_an_unknown_outcome() {
+    fn a_dropped_responder_reports_an_unknown_outcome() {
         let (tx, rx) = std::sync::mpsc::channel();
         drop(Answer::new(move |result| tx.send(outcome(result)).expect("the test listens")));
         assert_eq!(rx.recv(), Ok(Err(ProposeError::Unknown)));

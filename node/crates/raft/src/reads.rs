@@ -1,8 +1,9 @@
-//! Tells when a leader's state may be read: by its lease, by a round of heartbeats, or by asking whether its group still
-//! sleeps.
+//! Decides when a leader's state may be read: based on its lease, on a round of heartbeats, or on a query whether its
+//! group is still asleep.
 //!
-//! A follower wakes before it votes, campaigns or takes an entry. So if a majority still sleeps under this leader and in
-//! its term, no other leader has committed anything. One message to each peer asks that for any number of groups.
+//! A follower wakes before it votes, campaigns or accepts an entry. So if a quorum is still asleep under this leader
+//! and in its term, no other leader has committed anything. One message to each peer checks this for any number of
+//! groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -21,18 +22,18 @@ use openraft::{Instant, ReadPolicy};
 use crate::group::Inner;
 use crate::{Group, Groups, NotLeader};
 
-/// The proof that a leader which is awake needs for a read.
+/// The proof of leadership that a leader needs for a read while it is awake.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReadProof {
-    /// Its lease.
+    /// A valid lease.
     Lease,
-    /// The answers of a majority.
+    /// Responses from a quorum.
     Majority,
 }
 
 impl Groups {
-    /// Tells for each group whether this node leads it, so that its state has all that was acknowledged before the call.
-    /// Sleeping groups stay asleep, unless their members do not answer.
+    /// Confirms for each group that this node is the leader, so that its state includes everything acknowledged before
+    /// the call. Sleeping groups stay asleep, unless their members do not respond.
     pub async fn confirm_reads(&self, groups: &[Group], proof: ReadProof) -> Vec<Result<(), NotLeader>> {
         let sleeping = &self.still_sleeping(groups).await;
         let confirmations = groups.iter().map(|group| async move {
@@ -41,13 +42,13 @@ impl Groups {
         join_all(confirmations).await
     }
 
-    /// Returns the groups of which a majority sleeps under this node.
+    /// Returns the groups in which a quorum is asleep with this node as leader.
     async fn still_sleeping(&self, groups: &[Group]) -> BTreeSet<GroupId> {
         let mut questions = BTreeMap::<NodeId, v1::SleepingGroups>::new();
         let mut answers_missing = BTreeMap::<GroupId, usize>::new();
         for group in groups {
             let Some((term, followers)) = group.sleeping_followers() else { continue };
-            // The leader is one of the majority.
+            // The leader counts toward the quorum.
             answers_missing.insert(group.id(), followers.len().div_ceil(2));
             for follower in followers {
                 let entry = v1::SleepingGroup { group: group.id().0, term };
@@ -72,7 +73,7 @@ impl Groups {
         answers_missing.into_iter().filter(|(_, count)| *count == 0).map(|(group, _)| group).collect()
     }
 
-    /// Returns those of the groups whose replicas here sleep under `leader`, in the term that it names.
+    /// Filters the query down to the groups whose local replicas are asleep under `leader`, in the specified term.
     pub(crate) fn sleeping_under(
         &self,
         leader: NodeId,
@@ -102,13 +103,12 @@ impl Group {
         lease
     }
 
-    /// Like [`Group::serves_reads`], but it does not count as a use of the group.
+    /// Like [`Group::serves_reads`], but does not count as a use of the group.
     fn check_lease(&self) -> Result<(), NotLeader> {
         let Inner { raft, shared, config, .. } = &*self.inner;
         let leader = raft.as_leader().map_err(|forward| NotLeader { leader: forward.leader_id })?;
-        // A follower counts the lease from the time at which it heard from the leader, the leader from the time at
-        // which it sent. The leader's lease therefore ends first. It is reduced by a tenth, because clocks may run at
-        // different rates.
+        // A follower measures the lease from when it received the leader's message, and the leader from when it sent
+        // the message. The leader's lease therefore expires first. It is shortened by a tenth to allow for clock drift.
         let lease = config.election_timeout_max * 9 / 10;
         let acked = || {
             planted::has(Bug::SkipsLeaseCheck)
@@ -124,11 +124,11 @@ impl Group {
         if holds { Ok(()) } else { Err(NotLeader { leader: Some(shared.node) }) }
     }
 
-    /// Asks a majority whether this node still leads. Returns once it said so after the call: a read that follows is
-    /// linearizable whatever the clocks do, even on a machine that was frozen meanwhile.
+    /// Confirms with a quorum that this node is still the leader. The confirmation is obtained after the call, so a
+    /// subsequent read is linearizable regardless of the clocks, even on a machine that was frozen meanwhile.
     ///
     /// # Errors
-    /// [`NotLeader`], also where no majority answers within the lease.
+    /// [`NotLeader`], also if no quorum responds within the lease.
     pub async fn confirm_leadership(&self) -> Result<(), NotLeader> {
         let Inner { raft, shared, .. } = &*self.inner;
         self.wake().await;
@@ -157,7 +157,8 @@ impl Group {
         self.serves_reads()
     }
 
-    /// Returns the term and the other voters if this replica leads and sleeps, and they can be asked whether they do.
+    /// Returns the term and the other voters if this replica is a sleeping leader and the voters support the sleep
+    /// query.
     fn sleeping_followers(&self) -> Option<(u64, Vec<NodeId>)> {
         let me = self.inner.shared.node;
         let (term, voters) = {

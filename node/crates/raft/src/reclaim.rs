@@ -1,15 +1,15 @@
-//! Decides how much of its log a group keeps.
+//! Log compaction: decides how much of its log a group retains.
 //!
-//! openraft makes sure that the log is purged only up to the durable state. Further entries are kept for followers,
-//! because sending entries is far cheaper than a copy of the state. A group keeps the last
-//! [`crate::Config::log_keep_entries`], and on the leader also those that a responding member still lacks, even if it
-//! is slow or new. The length is limited to about [`crate::Config::log_bytes_max`]. While a member is being sent a copy
-//! of the state, the log may grow to the size of the copy, and nothing is purged, because the member would otherwise
-//! need another copy next.
+//! openraft ensures that the log is purged only up to the durable state. More entries are retained for followers,
+//! because sending entries is far cheaper than sending a snapshot. A group retains the last
+//! [`crate::Config::log_keep_entries`] entries. The leader also retains the entries that a responsive member still
+//! lacks, even if that member is slow or new. The size is limited to about [`crate::Config::log_bytes_max`]. While a
+//! snapshot is being sent to a member, the log may grow to the size of the snapshot, and nothing is purged, because the
+//! member would otherwise need another snapshot right away.
 //!
-//! The founding entry is purged as soon as the state includes it. A node that joins with an empty state therefore gets
-//! a copy of the state, never the log from its beginning: the effect of an old entry may depend on records that the
-//! group had then and has since given to another group.
+//! The initial entry is purged as soon as the state includes it. A node that joins with an empty state therefore gets a
+//! snapshot and never replays the log from the start: the effect of an old entry may depend on records that the group
+//! has since moved to another group.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -21,12 +21,12 @@ use tokio::time::Instant;
 
 use crate::group::{Group, Inner};
 
-/// Number of parts into which the limit of the log is divided; log sizes are known to the nearest part.
+/// Number of parts into which the log size limit is divided; log sizes are tracked at this granularity.
 const PARTS: usize = 16;
 /// Number of parts that may wait for the state to be made durable.
 const PARTS_IN_MEMORY_MAX: usize = PARTS / 4;
 
-/// The index of the founding entry.
+/// The index of the initial entry.
 const FOUNDING: u64 = 0;
 
 /// The ends of the parts of a log, recorded as entries are applied.
@@ -60,24 +60,25 @@ impl LogParts {
     }
 }
 
-/// Copies of the state sent to members.
+/// Tracks the snapshot transfers to members.
 #[derive(Debug, Default)]
 pub(crate) struct CopyTransfers {
     on_their_way: AtomicUsize,
     /// Time at which the last transfer ended, and true if it succeeded.
     ended: Mutex<Option<(Instant, bool)>>,
-    /// Size of the last copy.
+    /// Size of the last snapshot in bytes.
     pub(crate) bytes: AtomicU64,
-    /// Number of its bytes that have arrived.
+    /// Bytes of that snapshot that the member has received.
     pub(crate) arrived: AtomicU64,
 }
 
-/// A member answers no appends while it installs a copy. After this time its next answer has arrived.
+/// Time within which a member's next append response arrives after a transfer. A member does not respond to appends
+/// while it installs a snapshot.
 const HEARD_WITHIN: Duration = Duration::from_secs(5);
-/// Time for which the copy of an interrupted transfer is kept: the next transfer starts at once and can continue it.
+/// How long the snapshot of an interrupted transfer is kept. The next transfer starts immediately and can resume it.
 const RESUMED_WITHIN: Duration = Duration::from_secs(60);
 
-/// A copy in transfer; dropping it ends the transfer.
+/// A snapshot transfer in progress; dropping the guard ends the transfer.
 pub(crate) struct TransferGuard<'a> {
     sent: &'a CopyTransfers,
     has_arrived: bool,
@@ -90,33 +91,33 @@ impl CopyTransfers {
         TransferGuard { sent: self, has_arrived: false }
     }
 
-    /// Returns how much of the copy has arrived, and its size, during a transfer.
+    /// Returns the bytes received and the snapshot size, during a transfer.
     pub(crate) fn progress(&self) -> Option<(u64, u64)> {
         let of = |bytes: &AtomicU64| bytes.load(Ordering::Relaxed);
         (of(&self.bytes) > 0 && self.on_their_way.load(Ordering::Relaxed) > 0)
             .then(|| (of(&self.arrived), of(&self.bytes)))
     }
 
-    /// Returns true if all new entries must be kept, because the receiver of a copy needs them.
+    /// Returns true if all new entries must be retained, because the receiver of a snapshot needs them.
     fn is_followed(&self) -> bool {
         self.on_their_way.load(Ordering::Relaxed) > 0
             || matches!(*self.ended.lock(), Some((at, true)) if at.elapsed() < HEARD_WITHIN)
     }
 
-    /// Returns true if an interrupted transfer will not be continued.
+    /// Returns true if an interrupted transfer will not be resumed.
     fn is_over(&self) -> bool {
         self.on_their_way.load(Ordering::Relaxed) == 0
             && matches!(*self.ended.lock(), Some((at, _)) if at.elapsed() >= RESUMED_WITHIN)
     }
 
-    /// Returns the number of log parts that fit into the size of the copy.
+    /// Returns the number of log parts that fit into the size of the snapshot.
     fn parts(&self, part_bytes: usize) -> usize {
         usize::try_from(self.bytes.load(Ordering::Relaxed)).unwrap_or(usize::MAX) / part_bytes.max(1)
     }
 }
 
 impl TransferGuard<'_> {
-    /// Records that the receiver has installed the copy.
+    /// Records that the receiver has installed the snapshot.
     pub(crate) fn arrived(mut self) {
         self.has_arrived = true;
     }
@@ -136,7 +137,7 @@ fn up_to(last: u64, keep: u64, lacking: Option<u64>, beyond: Option<u64>) -> Opt
 }
 
 impl Group {
-    /// Removes a copy that is no longer needed.
+    /// Removes a snapshot file that is no longer needed.
     pub(crate) fn drop_copy(&self) {
         let shared = &self.inner.shared;
         if shared.sent.is_over()
@@ -146,7 +147,7 @@ impl Group {
         }
     }
 
-    /// Returns true while the log has the entry that founded the group; no member can join until then.
+    /// Returns true while the log contains the group's initial entry; no member can join until it is purged.
     pub(crate) fn has_founding_entry(&self) -> bool {
         let metrics = self.inner.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -166,7 +167,7 @@ impl Group {
             let lacking = slow.map(|(_, matched)| index(*matched).unwrap_or_default()).min();
             (index(metrics.snapshot), index(metrics.purged), metrics.last_log_index, lacking)
         };
-        // A stopped group keeps its log as it is.
+        // The triggers fail only if the replica has stopped, and then the log stays as it is.
         if has_founding_entry {
             let _ = match durable {
                 Some(_) => raft.trigger().purge_log(FOUNDING).await,
@@ -189,7 +190,7 @@ impl Group {
             return;
         }
         let up_to = last.and_then(|last| up_to(last, config.log_keep_entries, lacking, beyond)).min(durable);
-        // Each purge costs a sync, so it is done rarely, unless the log is too long.
+        // Each purge costs an fsync, so purges are batched unless the log is too long.
         let begins = purged.map_or(0, |purged| purged + 1);
         let worth = if beyond >= Some(begins) { 0 } else { config.purge_batch() };
         if let Some(up_to) = up_to.filter(|up_to| *up_to >= begins + worth) {
@@ -204,7 +205,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_size_of_a_log_is_known_to_a_part() {
+    fn the_log_size_is_tracked_in_parts() {
         let mut parts = LogParts::default();
         for last in 0..100 {
             parts.add(last, 50, 1_600);
@@ -213,24 +214,24 @@ mod tests {
         assert_eq!(parts.before(PARTS), Some(67));
         assert_eq!(parts.before(PARTS_IN_MEMORY_MAX), Some(91));
         parts.add(100, 2_000, 1_600);
-        assert_eq!(parts.before(PARTS), Some(69), "one that is large is one part");
+        assert_eq!(parts.before(PARTS), Some(69), "a large entry counts as one part");
         parts.forget(Some(69));
         assert_eq!((parts.before(PARTS), parts.before(PARTS - 1)), (None, Some(71)));
     }
 
     #[test]
-    fn a_log_may_become_as_long_as_the_copy_that_a_member_is_sent() {
+    fn the_log_may_grow_to_the_size_of_the_snapshot_being_sent() {
         let sent = CopyTransfers::default();
-        assert_eq!(sent.parts(100), 0, "nobody needs more than the rest");
+        assert_eq!(sent.parts(100), 0, "no snapshot raises the limit");
         sent.bytes.store(5_050, Ordering::Relaxed);
         assert_eq!(sent.parts(100), 50);
     }
 
     #[test]
-    fn how_far_a_copy_is_can_be_told_while_it_is_on_its_way() {
+    fn snapshot_progress_is_reported_during_the_transfer() {
         let sent = CopyTransfers::default();
         let copy = sent.begin();
-        assert_eq!(sent.progress(), None, "it is being made");
+        assert_eq!(sent.progress(), None, "the snapshot is still being written");
         sent.bytes.store(100, Ordering::Relaxed);
         sent.arrived.store(30, Ordering::Relaxed);
         assert_eq!(sent.progress(), Some((30, 100)));
@@ -241,13 +242,13 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_log_behind_a_copy_stays_until_its_receiver_is_heard_of_again() {
+    async fn the_log_after_a_snapshot_is_retained_until_the_receiver_can_respond_again() {
         let sent = CopyTransfers::default();
         assert!(!sent.is_followed() && !sent.is_over());
         let broken = sent.begin();
         assert!(sent.is_followed());
         drop(broken);
-        assert!(!sent.is_followed(), "or a receiver that has no room would keep the whole log here");
+        assert!(!sent.is_followed(), "a receiver with a full disk must not block compaction");
         sent.begin().arrived();
         assert!(sent.is_followed() && !sent.is_over());
         tokio::time::advance(HEARD_WITHIN).await;
@@ -259,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_member_lacks_stays_unless_there_is_no_room() {
+    fn entries_that_a_member_lacks_are_retained_up_to_the_size_limit() {
         assert_eq!(up_to(100, 200, None, None), None);
         assert_eq!(up_to(1_000, 200, None, None), Some(800));
         assert_eq!(up_to(1_000, 200, Some(900), None), Some(800));

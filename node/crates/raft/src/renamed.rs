@@ -1,4 +1,4 @@
-//! Names and signatures of earlier releases, each with its present one.
+//! Deprecated names and signatures from earlier releases, mapped to the current ones.
 
 use std::collections::BTreeSet;
 
@@ -19,8 +19,8 @@ pub type Outgoing = crate::FrameStream;
 #[deprecated(since = "0.2.0", note = "renamed to `SurvivorState`")]
 pub type Standing = crate::SurvivorState;
 
-/// Converts the ids of nodes, which releases before 0.3.0 passed as `u64`. A public method that accepts both types calls a
-/// private one that is not generic, so that its future is compiled once (decision 48).
+/// Converts node ids, which releases before 0.3.0 passed as `u64`. A public method that accepts both types calls a
+/// private, non-generic method, so that its future is compiled once (decision 48).
 pub(crate) fn node_ids(ids: impl IntoIterator<Item = impl Into<NodeId>>) -> BTreeSet<NodeId> {
     ids.into_iter().map(Into::into).collect()
 }

@@ -20,14 +20,15 @@ pub trait Replica: Send + Sync + 'static {
         false
     }
 
-    /// Called on every replica when the last batch is visible and not yet answered, to publish its effects.
+    /// Publishes the effects of the last batch. Called on every replica after the batch becomes visible and before its
+    /// replies are sent.
     fn applied(&self) {}
 
     /// Returns the key ranges `[from, to)` that a snapshot of this group contains.
     fn ranges(&self) -> Vec<(Vec<u8>, Vec<u8>)>;
 
-    /// Returns true if a copy of these ranges, in this state, is complete. It is not while the group is being split;
-    /// the copy is then made again later.
+    /// Returns true if a snapshot of these ranges, in this state, is complete. While the group is being split it is
+    /// not, and the snapshot is retried later.
     fn is_whole(&self, _ranges: &[(Vec<u8>, Vec<u8>)], _state: &ReadView<'_>) -> bool {
         true
     }
@@ -37,8 +38,8 @@ pub trait Replica: Send + Sync + 'static {
         false
     }
 
-    /// Returns true if followers read their state, too: they learn of each commit at once. Otherwise they learn of it with
-    /// the next entries, which halves the number of messages under load.
+    /// Returns true if followers also read their state, and so must learn of each commit immediately. Otherwise commits
+    /// are piggybacked on the next entries, which halves the number of messages under load.
     fn is_read_by_followers(&self) -> bool {
         true
     }
@@ -51,9 +52,9 @@ pub trait Replica: Send + Sync + 'static {
 #[derive(Debug, Clone, thiserror::Error, PartialEq, Eq)]
 #[error("{reason}")]
 pub struct Stop {
-    /// A text for the log and the operator.
+    /// A description for the log and the operator.
     pub reason: String,
-    /// The failed command of the call, counted from 0, if known; the group reports the entry.
+    /// The zero-based position of the failed command in the call, if known; the group reports the matching log entry.
     pub command: Option<usize>,
 }
 

@@ -66,7 +66,7 @@ impl Server {
             Body::Vote(vote) => {
                 self.hibernation.wake(WakeReason::Used);
                 if self.shared.is_silent() && !vote.transfer {
-                    self.refuse(connection, correlation, "just started: an older lease may hold");
+                    self.refuse(connection, correlation, "the replica has just started or woken, and an earlier lease may still be valid");
                     return;
                 }
                 let last = self.raft.metrics().borrow_watched().last_log_index;
@@ -74,7 +74,7 @@ impl Server {
                     self.refuse(
                         connection,
                         correlation,
-                        "began anew: the log does not reach the last members",
+                        "the replica was re-created, and its log has not reached the last membership change",
                     );
                     return;
                 }
@@ -110,12 +110,12 @@ impl Server {
             | Body::VoteReply(_)
             | Body::SnapshotReply(_)
             | Body::TransferReply(_)
-            | Body::Refused(_) => self.refuse(connection, correlation, "an answer is not a request"),
-            Body::Sleeping(_) => self.refuse(connection, correlation, "a question to a node, not to a group"),
+            | Body::Refused(_) => self.refuse(connection, correlation, "expected a request, got a response"),
+            Body::Sleeping(_) => self.refuse(connection, correlation, "the query is for a node, not a group"),
         }
     }
 
-    /// Closes the streams of a link that has ended.
+    /// Closes the streams of a closed link.
     pub(crate) fn link_ended(&self, connection: u64) {
         self.streams.lock().retain(|(link, _), _| *link != connection);
     }
@@ -162,7 +162,7 @@ impl Server {
         self.raft.metrics().borrow_watched().current_term == request.vote.leader_id.term
     }
 
-    /// Starts a task that passes one append stream to openraft and sends the answers back in order.
+    /// Starts a task that passes one append stream to openraft and sends the responses back in order.
     fn open(&self, connection: &Arc<Connection>, stream: u64) -> mpsc::Sender<Append> {
         let (sender, receiver) = mpsc::channel::<Append>(2 * APPENDS_IN_FLIGHT);
         let raft = self.raft.clone();

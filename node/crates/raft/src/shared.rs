@@ -1,4 +1,4 @@
-//! The data shared by the parts of one group's replica, readable without asking openraft's core.
+//! The data shared by the parts of one group's replica, readable without a call to openraft's core.
 
 use std::convert::Infallible;
 use std::path::PathBuf;
@@ -20,44 +20,44 @@ use crate::reclaim::{CopyTransfers, LogParts};
 use crate::snapshot::Outbound;
 use crate::types::LogId;
 
-/// Held by every task that has a handle of the store. openraft's tasks end a moment after its core, and the folder can
-/// be opened again only when all of them have released the store.
+/// Held by every task that has a store handle. openraft's tasks exit shortly after its core, and the data directory can
+/// be reopened only when all of them have released the store.
 pub(crate) type StoreGuard = mpsc::Sender<Infallible>;
 
 pub(crate) struct ReplicaContext {
     pub(crate) node: NodeId,
     pub(crate) group: GroupId,
     pub(crate) snapshot_dir: PathBuf,
-    /// The space that copies must leave free on the disk.
+    /// The disk space that snapshots must leave free.
     pub(crate) room: DiskReserve,
-    /// For the whole node: limits the simultaneous copies and transfers of snapshots.
+    /// Node-wide limit on concurrent snapshot creation and transfer.
     pub(crate) snapshot_permits: Arc<Semaphore>,
     pub(crate) in_flight: Arc<InFlight>,
-    /// The copy being sent to followers, kept while an interrupted transfer may continue.
+    /// The snapshot being sent to followers, kept while an interrupted transfer may resume.
     pub(crate) outbound: Outbound,
-    /// Maximum number of entries that a kept copy may be behind: half of those that the log keeps, so that the log can
-    /// continue from it.
+    /// Maximum number of entries that a cached snapshot may lag behind: half of the entries that the log retains, so
+    /// that replication can continue from the snapshot.
     pub(crate) copy_age_max: u64,
-    /// True if this replica has a vote.
+    /// True if this replica is a voter.
     pub(crate) voter: AtomicBool,
-    /// True if it has the only vote: it is its own majority, and there are no heartbeats whose answers would confirm
-    /// that.
+    /// True if this replica is the only voter. It is then its own quorum, and there are no heartbeat responses to
+    /// confirm that.
     pub(crate) alone: AtomicBool,
-    /// Time until which this replica neither votes nor campaigns. Before it stopped it may have promised a lease that
-    /// is still valid, and openraft forgets the promise when the process ends.
+    /// Time until which this replica neither votes nor campaigns. Before it stopped, it may have granted a lease that
+    /// is still valid, and openraft forgets the lease when the process exits.
     pub(crate) silent_until: Instant,
     /// Like `silent_until`, but after a sleep, while its leader has time to show that it is alive.
     woken_until: Mutex<Instant>,
-    /// Time of the last sign of a leader: an append, or a wake, since sleeping replicas exchange none.
+    /// Time of the last leader contact: an append, or a wake, because sleeping replicas exchange no appends.
     leader_seen: Mutex<Option<Instant>>,
     /// True if the group may sleep.
     pub(crate) may_sleep: bool,
     /// True if this replica was given a command since it started.
     pub(crate) has_commands: AtomicBool,
-    /// The log index before which this replica does not vote. It was created anew after the group had removed an older
-    /// replica of this node, and a candidate that has not heard of the removal may still ask for its vote.
+    /// The log index before which this replica does not vote. The replica was re-created after the group had removed an
+    /// older replica on this node, and a candidate that is unaware of the removal may still request its vote.
     pub(crate) votes_from: u64,
-    /// True while leadership is being transferred: proposals and reads are refused.
+    /// True while leadership is being transferred; proposals and reads are rejected.
     pub(crate) leaving: AtomicBool,
     /// The release of this node.
     pub(crate) release: Release,
@@ -66,12 +66,12 @@ pub(crate) struct ReplicaContext {
     applied_term: AtomicU64,
     applied_index: AtomicU64,
     pub(crate) log_bytes_max: usize,
-    /// The possible ends of the log if it becomes too long.
+    /// The points at which the log can be purged if it becomes too long.
     pub(crate) log_parts: Mutex<LogParts>,
     /// The last entry to be purged even if a member lacks it.
     pub(crate) surplus: AtomicU64,
     pub(crate) sent: CopyTransfers,
-    /// Number since the replica started.
+    /// Snapshots installed since the replica started.
     pub(crate) snapshots_installed: AtomicU64,
     stopped: OnceLock<String>,
 }
@@ -126,8 +126,8 @@ impl ReplicaContext {
         }
     }
 
-    /// Returns the term of the last visible entry. A leader begins its term with an entry of its own, so when this is
-    /// the leader's term, everything acknowledged before is visible.
+    /// Returns the term of the last visible entry. A leader starts its term with an entry of its own, so when this is
+    /// the leader's term, everything acknowledged earlier is visible.
     pub(crate) fn applied_term(&self) -> u64 {
         self.applied_term.load(Ordering::Acquire)
     }
@@ -137,7 +137,7 @@ impl ReplicaContext {
         last.map_or(0, |last| last.index) < self.surplus.load(Ordering::Relaxed)
     }
 
-    /// Returns true while a lease may be valid that this replica promised before it stopped.
+    /// Returns true while a lease that this replica granted before it stopped may still be valid.
     pub(crate) fn has_just_started(&self) -> bool {
         Instant::now() < self.silent_until
     }
@@ -146,7 +146,7 @@ impl ReplicaContext {
         self.has_just_started() || Instant::now() < *self.woken_until.lock()
     }
 
-    /// Records a sign of a leader from some time ago.
+    /// Records a leader contact that happened `ago` before now.
     pub(crate) fn see_leader(&self, ago: Duration) {
         let mut leader_seen = self.leader_seen.lock();
         *leader_seen = (*leader_seen).max(Instant::now().checked_sub(ago));
@@ -156,12 +156,12 @@ impl ReplicaContext {
         *self.leader_seen.lock()
     }
 
-    /// Starts the time in which a woken replica neither votes nor campaigns.
+    /// Starts the grace period in which a woken replica neither votes nor campaigns.
     pub(crate) fn be_silent_for(&self, grace: Duration) {
         *self.woken_until.lock() = Instant::now() + grace;
     }
 
-    /// Ends that time because the leader is gone. Returns false if the replica has not just woken.
+    /// Ends the grace period because the leader was lost. Returns false if the replica has not just woken.
     pub(crate) fn end_silence(&self) -> bool {
         let now = Instant::now();
         std::mem::replace(&mut *self.woken_until.lock(), now) > now

@@ -1,8 +1,8 @@
-//! Transfer of snapshots: a copy of the state in a file, sent in chunks and installed by a follower that is behind the
-//! purged log.
+//! Snapshot transfer. A snapshot is a copy of the state in a file, sent in chunks to a follower that needs purged log
+//! entries, and installed there.
 //!
-//! The copy is made only when it is needed, while writes continue. It ends at one exact applied id, which is a part of
-//! the copy. An interrupted transfer continues where it stopped, as long as both nodes still have their file.
+//! The file is written on demand, while writes continue. It reflects one exact applied log id, which it contains. An
+//! interrupted transfer resumes where it stopped, as long as both nodes still have their file.
 
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom, Write};
@@ -28,16 +28,16 @@ use crate::{task, wire};
 
 /// Small enough that heartbeats can share the link.
 const CHUNK_BYTES: usize = 256 << 10;
-/// Time limit for a chunk; after it the transfer counts as interrupted.
+/// Timeout for one chunk, after which the transfer counts as interrupted.
 const CHUNK_LIMIT: Duration = Duration::from_secs(10);
-/// Shortest time limit for the installation after the last chunk.
+/// Minimum timeout for the installation after the last chunk.
 const INSTALL_LIMIT_MIN: Duration = Duration::from_secs(300);
-/// Number of learners above which they queue for their copies. Otherwise they try again after a pause, all at the same
-/// moment, and only a few succeed each time. Only the directory has so many, and its log keeps the few entries that are
-/// written meanwhile.
+/// Number of learners above which snapshot transfers queue for a permit. Without a queue, all transfers retry at the
+/// same moment after a backoff, and only a few succeed each time. Only the metadata group has that many learners, and
+/// its log retains the few entries that are written meanwhile.
 const QUEUED_ABOVE: usize = 8;
 
-/// The state that a copy can be made from.
+/// The state that a snapshot can be made from.
 #[derive(Clone)]
 pub(crate) struct Source {
     pub(crate) group: GroupId,
@@ -48,27 +48,27 @@ pub(crate) struct Source {
 
 /// The content of openraft's snapshots.
 pub(crate) enum Content {
-    /// The state itself, which continues to change: it includes the entries named in the snapshot, and possibly more.
+    /// The live state, which keeps changing. It includes the entries in the snapshot's metadata, and possibly more.
     Live(Source),
-    /// A file from another node, and the ranges that it replaces there.
+    /// A file from another node, and the key ranges that it covers on that node.
     Received(TempFile, Vec<KeyRange>),
 }
 
-/// A copy of one group's state in a file, which is deleted when the copy is dropped.
+/// A snapshot of one group's state in a file, which is deleted on drop.
 pub struct Copy {
     id: String,
     file: TempFile,
     len: u64,
     checksum: u32,
     meta: Meta,
-    /// The replica's ranges when the copy was made. After a split the copy contains records that belong to another
-    /// group.
+    /// The replica's ranges when the snapshot was made. After a split, the snapshot contains records that belong to
+    /// another group.
     ranges: Vec<KeyRange>,
 }
 
 impl Copy {
-    /// Returns term and index of the last entry that the copy includes; it also includes all earlier ones, and no later
-    /// one.
+    /// Returns the term and index of the last entry that the snapshot includes. It includes all earlier entries and no
+    /// later one.
     pub fn at(&self) -> (u64, u64) {
         self.meta.last_log_id.map_or((0, 0), |last| (*last.leader_id, last.index))
     }
@@ -83,7 +83,7 @@ impl Copy {
         self.checksum
     }
 
-    /// Returns the next bytes from `offset` on, at most a chunk; empty at the end.
+    /// Reads at most one chunk, starting at `offset`. The result is empty at the end of the file.
     ///
     /// # Errors
     /// The file cannot be read.
@@ -92,7 +92,7 @@ impl Copy {
     }
 }
 
-/// The copy being sent, kept for the next follower that needs one.
+/// The snapshot being sent, cached for the next follower that needs one.
 pub(crate) type Outbound = tokio::sync::Mutex<Option<Arc<Copy>>>;
 
 /// A file that is deleted when dropped.
@@ -111,7 +111,7 @@ impl Drop for TempFile {
     fn drop(&mut self) {
         match std::fs::remove_file(&self.path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                tracing::warn!(path = %self.path.display(), %error, "snapshot file not removed");
+                tracing::warn!(path = %self.path.display(), %error, "failed to remove snapshot file");
             }
             _ => {}
         }
@@ -119,26 +119,27 @@ impl Drop for TempFile {
 }
 
 impl Source {
-    /// Returns the ranges of a snapshot: those of the replica, and its position in the log.
+    /// Returns the key ranges of a snapshot: the replica's ranges, and the range with its log position.
     fn ranges(&self) -> Vec<KeyRange> {
         let mut ranges = self.replica.ranges();
         ranges.push(meta_range(self.group));
         ranges
     }
 
-    /// Returns true if the group still has the ranges that it had when the copy was made.
+    /// Returns true if the group still has the ranges that it had when the snapshot was made.
     fn is_like(&self, copy: &Copy) -> bool {
         self.replica.ranges() == copy.ranges
     }
 
-    /// Replaces the state. `ranges`: those of the sender, which may have slots that this replica did not get yet.
+    /// Replaces the state. `ranges` are the sender's ranges, which may include slots that this replica has not received
+    /// yet.
     fn import(&self, file: &TempFile, ranges: Vec<KeyRange>) -> io::Result<()> {
         let mut all = self.ranges();
         all.extend(ranges.into_iter().filter(|range| !all.contains(range)).collect::<Vec<_>>());
         self.state.import(all, &file.path).map_err(io::Error::other)
     }
 
-    /// Makes a copy; blocks until it is finished.
+    /// Writes a snapshot file; blocks until it is finished.
     pub(crate) fn copy(&self, dir: &Path) -> io::Result<Copy> {
         let id = format!("{}-{:016x}", self.group, task::random());
         let file = TempFile::new(dir, &format!("out-{id}"));
@@ -148,7 +149,7 @@ impl Source {
             self.replica.is_whole(&ranges, view).then(|| AppliedState::read(self.group, view))
         });
         let Some(applied) = copied.map_err(io::Error::other)?.1 else {
-            return Err(io::Error::other("the group is being split, and is copied afterwards"));
+            return Err(io::Error::other("the group is being split; retry after the split"));
         };
         let applied = applied?;
         let mut copied = File::open(&file.path)?;
@@ -163,7 +164,7 @@ impl Source {
             hasher.update(&buffer[..read]);
             len += read as u64;
         }
-        tracing::info!(group = self.group.0, bytes = len, "snapshot copied");
+        tracing::info!(group = self.group.0, bytes = len, "snapshot created");
         Ok(Copy { id, file, len, checksum: hasher.finalize(), meta: applied.meta(), ranges })
     }
 }
@@ -178,7 +179,7 @@ impl Content {
     }
 }
 
-/// Sends a copy that includes at least `snapshot`, and waits until it is installed. Returns the receiver's vote.
+/// Sends a snapshot that includes at least `snapshot`, and waits until it is installed. Returns the receiver's vote.
 pub(crate) async fn send(
     shared: &Arc<ReplicaContext>,
     connection: &Arc<Connection>,
@@ -186,26 +187,26 @@ pub(crate) async fn send(
     snapshot: Snapshot,
 ) -> Result<Vote, TransferError> {
     let Content::Live(source) = snapshot.snapshot else {
-        return Err(TransferError::Broken("a received snapshot is not sent on".to_owned()));
+        return Err(TransferError::Broken("a received snapshot cannot be forwarded".to_owned()));
     };
     let permits = &shared.snapshot_permits;
     let permit = if snapshot.meta.last_membership.membership().learner_ids().count() > QUEUED_ABOVE {
         permits.acquire().await.ok()
     } else {
-        // Do not wait here: the copy would then include more than `snapshot` names, and the difference would count as
-        // missing afterwards.
+        // Do not wait here: the file would then include more than the metadata of `snapshot` specifies, and the
+        // difference would count as missing afterwards.
         permits.try_acquire().ok()
     };
     let _permit = permit.ok_or(TransferError::Later)?;
     let on_its_way = shared.sent.begin();
     let copy = outbound(shared, source, &snapshot.meta).await?;
 
-    // The first chunk asks how much of this copy the receiver already has.
+    // The first, empty chunk queries how much of this snapshot the receiver already has.
     let mut offset =
         ask(shared, connection, chunk(&copy, vote, 0, Bytes::new()), CHUNK_LIMIT).await?.received;
     loop {
         if offset > copy.len {
-            return Err(TransferError::Broken(format!("the receiver claims {offset} of {} bytes", copy.len)));
+            return Err(TransferError::Broken(format!("the receiver reports {offset} of {} bytes", copy.len)));
         }
         shared.sent.arrived.store(offset, Ordering::Relaxed);
         let data = read(&copy, offset).await.map_err(|error| error.to_string())?;
@@ -216,14 +217,14 @@ pub(crate) async fn send(
         let is_last = chunk.done;
         let reply = ask(shared, connection, chunk, limit).await?;
         if is_last {
-            // Other followers need a newer copy.
+            // Other followers need a newer snapshot.
             shared.outbound.lock().await.take_if(|kept| kept.id == copy.id);
             on_its_way.arrived();
             return Ok(wire::vote_from(reply.vote).map_err(text)?);
         }
         if reply.received != next {
             return Err(TransferError::Broken(format!(
-                "the receiver has {} bytes, sent were {next}",
+                "the receiver reports {} bytes, expected {next}",
                 reply.received
             )));
         }
@@ -231,11 +232,11 @@ pub(crate) async fn send(
     }
 }
 
-/// The reason why a copy was not transferred.
+/// The reason why a snapshot transfer failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum TransferError {
     /// The maximum number of transfers is in progress.
-    #[error("other copies are sent first")]
+    #[error("too many snapshot transfers in progress")]
     Later,
     #[error("{0}")]
     Broken(String),
@@ -247,22 +248,22 @@ impl From<String> for TransferError {
     }
 }
 
-/// Returns the time limit for installing this many bytes: a slow disk writes 1 MiB a second.
+/// Returns the timeout for installing this many bytes, assuming a slow disk that writes 1 MiB/s.
 fn install_limit(bytes: u64) -> Duration {
     INSTALL_LIMIT_MIN + Duration::from_secs(bytes >> 20)
 }
 
-/// Returns the least position of the next transfer: that of the copy kept from an interrupted one, so that it can
-/// continue, or that of all applied entries.
+/// Returns the minimum log position of the next transfer: the position of the snapshot cached from an interrupted
+/// transfer, so that it can resume, or else the applied position.
 ///
-/// openraft assumes that the receiver has everything named here once the transfer is finished. Naming more than the
-/// sent copy includes would make entries count as replicated that are not.
+/// Once the transfer is finished, openraft assumes that the receiver has everything up to this position. A position
+/// beyond the snapshot that is sent would make unreplicated entries count as replicated.
 pub(crate) fn offered(shared: &ReplicaContext, source: &Source, applied: Meta) -> Meta {
-    // The lock is held while a copy is made. Do not wait for it, because nothing would be applied meanwhile.
+    // The lock is held while a snapshot is written. Waiting for it would block applying entries.
     let Ok(last_copy) = shared.outbound.try_lock() else { return applied };
     match last_copy.as_ref() {
-        // A copy that is much older than the applied state may end before the beginning of the purged log, and another
-        // copy would be needed.
+        // A snapshot that is much older than the applied state may end before the first retained log entry, and another
+        // snapshot would then be needed.
         Some(copy) if reach(&copy.meta) + shared.copy_age_max >= reach(&applied) && source.is_like(copy) => {
             copy.meta.clone()
         }
@@ -274,7 +275,7 @@ fn reach(meta: &Meta) -> u64 {
     meta.last_log_id.map_or(0, |id| id.index)
 }
 
-/// Returns the kept copy if it includes `wanted`, else a new one.
+/// Returns the cached snapshot if it includes `wanted`, or else a new one.
 async fn outbound(shared: &Arc<ReplicaContext>, source: Source, wanted: &Meta) -> Result<Arc<Copy>, String> {
     let mut last_copy = shared.outbound.lock().await;
     let is_enough = |copy: &&Arc<Copy>| reach(&copy.meta) >= reach(wanted) && source.is_like(copy);
@@ -327,12 +328,12 @@ async fn ask(
     chunk: v1::SnapshotChunk,
     limit: Duration,
 ) -> Result<v1::SnapshotReply, String> {
-    let answer = connection.request(shared.group, Body::Snapshot(chunk)).ok_or("link ended")?;
-    match tokio::time::timeout(limit, answer).await.map_err(|_| "no answer to a chunk")? {
+    let answer = connection.request(shared.group, Body::Snapshot(chunk)).ok_or("link closed")?;
+    match tokio::time::timeout(limit, answer).await.map_err(|_| "snapshot chunk timed out")? {
         Some(Body::SnapshotReply(reply)) if reply.refused.is_empty() => Ok(reply),
         Some(Body::SnapshotReply(v1::SnapshotReply { refused, .. }) | Body::Refused(refused)) => Err(refused),
-        Some(_) => Err("an answer of another kind".to_owned()),
-        None => Err("link ended".to_owned()),
+        Some(_) => Err("unexpected response type".to_owned()),
+        None => Err("link closed".to_owned()),
     }
 }
 
@@ -355,7 +356,7 @@ struct PartialSnapshot {
 }
 
 impl Inbound {
-    /// Processes a chunk; the last one (`done`) is answered when the snapshot is installed.
+    /// Processes a chunk. The response to the last chunk (`done`) is sent once the snapshot is installed.
     pub(crate) async fn chunk(
         &mut self,
         shared: &ReplicaContext,
@@ -378,10 +379,10 @@ impl Inbound {
         chunk: v1::SnapshotChunk,
     ) -> Result<v1::SnapshotReply, String> {
         let vote = wire::vote_from(chunk.vote).map_err(text)?;
-        let meta = chunk.meta.ok_or("the description is missing")?;
+        let meta = chunk.meta.ok_or("the snapshot metadata is missing")?;
         let mut partial = match self.partial.take() {
             Some(partial) if partial.id == meta.snapshot_id => partial,
-            // A partial copy with another id is useless.
+            // A partial snapshot with another id is useless.
             _ => PartialSnapshot::create(shared, meta.snapshot_id)?,
         };
         if chunk.data.is_empty() && !chunk.done {
@@ -390,7 +391,7 @@ impl Inbound {
             return Ok(v1::SnapshotReply { received, ..v1::SnapshotReply::default() });
         }
         if chunk.offset != partial.received {
-            return Err(format!("a chunk at {} does not follow {}", chunk.offset, partial.received));
+            return Err(format!("unexpected chunk offset {}, expected {}", chunk.offset, partial.received));
         }
         let data = chunk.data;
         let is_last = chunk.done;
@@ -405,7 +406,7 @@ impl Inbound {
             return Ok(v1::SnapshotReply { received, ..v1::SnapshotReply::default() });
         }
         if partial.hasher.clone().finalize() != chunk.checksum {
-            return Err("the checksum is wrong".to_owned());
+            return Err("snapshot checksum mismatch".to_owned());
         }
         let ranges = meta.ranges.into_iter().map(|range| (range.from.into(), range.to.into())).collect();
         let meta = Meta {
@@ -426,10 +427,10 @@ impl Inbound {
 }
 
 /// Returns true if the log already has all entries of a leader's snapshot, because they arrived meanwhile and were only
-/// slow to reach the disk; they are on disk then.
+/// slow to reach the disk. If the result is true, the entries are on disk.
 ///
-/// openraft would install the snapshot nevertheless, take its end for the end of the written entries, and not apply
-/// later committed ones until the next entry arrives.
+/// openraft would install the snapshot anyway, treat its end as the end of the flushed entries, and not apply later
+/// committed entries until the next entry arrives.
 async fn has_in_log(raft: &Raft, vote: Vote, last: LogId) -> Result<bool, String> {
     let has_come = raft.with_raft_state(move |state| {
         let end = state.log_ids.last().copied();
@@ -443,8 +444,8 @@ async fn has_in_log(raft: &Raft, vote: Vote, last: LogId) -> Result<bool, String
     let flush_point = Some(FlushPoint::new(vote, Some(last)));
     match tokio::time::timeout(CHUNK_LIMIT, progress.wait_until_ge(&flush_point)).await {
         Ok(written) => written.map(|_| true).map_err(text),
-        // Entries that were there when this node started are not being written, so the snapshot can be installed. A
-        // disk that does not respond for this long looks the same.
+        // Entries that existed when this node started are not being flushed, so the snapshot can be installed. A disk
+        // that stalls for this long is indistinguishable from that case.
         Err(_) => Ok(false),
     }
 }
@@ -459,7 +460,7 @@ impl PartialSnapshot {
     }
 
     fn write(&mut self, data: &[u8], is_last: bool, room: &DiskReserve) -> io::Result<()> {
-        // The installed state will need the same space once more.
+        // Installing the snapshot will need the same amount of space again.
         if !room.has(self.received) {
             return Err(io::ErrorKind::StorageFull.into());
         }

@@ -1,9 +1,9 @@
 //! The first election of each replica after a start.
 //!
-//! A node may have thousands of groups. If all of them were awake and elected their leaders at once, heartbeats and
-//! elections would take all of its processor time, and the elections would fail because of that. So a replica that may
-//! sleep starts without ticks. A limited number elect at a time, and sleep again at once. The replica that
-//! should lead is the first to campaign; the others wait for it.
+//! A node may have thousands of groups. If all of them were awake and elected their leaders concurrently, heartbeats
+//! and elections would use all of the CPU, and the elections would fail as a result. So a replica that may sleep starts
+//! without ticks. A limited number of groups elect at a time, and sleep immediately afterwards. The preferred leader
+//! campaigns first, and the other replicas wait for it.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -18,15 +18,15 @@ use crate::group::{Group, Inner};
 
 /// Maximum number of groups of a node that elect their first leader at the same time.
 pub(crate) const STARTING_MAX: usize = 64;
-/// Interval between the campaigns of the replica that should lead: the others may still be starting.
+/// Interval between the preferred leader's campaigns, which repeat because the other replicas may still be starting.
 const CAMPAIGN: Duration = Duration::from_millis(100);
-/// Number of attempts to put a group to sleep after its election, and the interval of looks whether it may.
+/// Number of attempts to put a group to sleep after its election, and the interval between checks whether it may sleep.
 const ATTEMPTS: u32 = 3;
 const SETTLING: Duration = Duration::from_millis(20);
 
 impl Group {
-    /// Lets a replica take part in elections once no lease that it may have promised can still be valid, and when it is
-    /// its turn. `first` is the replica that should lead.
+    /// Enables elections for a replica once every lease that it may have granted has expired and it is its turn.
+    /// `first` is the preferred leader.
     pub(crate) async fn begin(self, first: Option<NodeId>, silent_for: Duration, permits: Arc<Semaphore>) {
         if !silent_for.is_zero() {
             sleep(silent_for).await;
@@ -39,19 +39,19 @@ impl Group {
         if !is_first && let Some(first) = first {
             self.wait_for(first).await;
         }
-        // Never closed.
+        // The semaphore is never closed.
         let Ok(_permit) = permits.acquire().await else { return };
         if !self.inner.hibernation.start() {
             return;
         }
         let elected = timeout(self.inner.config.leaderless_after(), self.elect(is_first, first.is_some()));
-        // A new group gets its features first: `enable`.
+        // A new group must get its features first; `enable` then puts it to sleep.
         if elected.await.is_ok() && !self.features().is_empty() {
             self.rest().await;
         }
     }
 
-    /// Waits until there is a leader, or the replica that should lead had enough time.
+    /// Waits until there is a leader, or the preferred leader has had enough time.
     async fn wait_for(&self, first: NodeId) {
         let config = &self.inner.config;
         let hibernation = &self.inner.hibernation;
@@ -76,22 +76,24 @@ impl Group {
         }
     }
 
-    /// Returns when this replica leads, or another one does.
+    /// Returns once this replica or another one is the leader.
     async fn elect(&self, is_first: bool, campaigns: bool) {
         let mut leadership = self.leadership();
         let mut is_due = campaigns;
         while !leadership.borrow_and_update().ready && self.inner.shared.leader_seen().is_none() {
             if is_due {
-                // A stopped group needs no leader here.
+                // Fails only if the replica has stopped, and then no election is needed.
                 let _ = self.inner.raft.trigger().elect(true).await;
             }
-            // The others leave further attempts to their timers, so that two candidates do not always meet.
+            // Only the preferred leader retries here. The others rely on their election timers, to avoid repeated split
+            // votes.
             is_due = timeout(CAMPAIGN, leadership.changed()).await.is_err() && is_first;
         }
     }
 
-    /// Puts the group to sleep if this replica leads it and nobody has written to it: an answer could be on its way. What a
-    /// new leader reads for itself is no reason to stay awake, and a client's next request wakes the group again.
+    /// Puts the group to sleep if this replica is the leader and has received no commands, whose responses could still
+    /// be in flight. A new leader's internal reads are no reason to stay awake, and the next client request wakes the
+    /// group again.
     pub(crate) async fn rest(&self) {
         let Inner { raft, hibernation, config, .. } = &*self.inner;
         let is_whole = || {
@@ -111,9 +113,9 @@ impl Group {
                 }
                 sleep(SETTLING).await;
             }
-            // The others learn only with the next message that they may apply the newest entry.
+            // The followers learn only with the next message that they may apply the newest entry.
             let _ = raft.trigger().heartbeat().await;
-            // In this order: a command that comes after the look counts as use, and keeps the group awake.
+            // The order matters: a command that arrives after the check counts as use, and keeps the group awake.
             hibernation.forget_use();
             if self.inner.shared.has_commands.load(Ordering::Relaxed) {
                 return;

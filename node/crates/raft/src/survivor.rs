@@ -1,17 +1,17 @@
-//! Recovery of a group that has permanently lost its majority: it continues with one replica.
+//! Recovery of a group that has permanently lost its quorum: the group continues with one replica.
 //!
-//! Raft alone cannot do this, because electing a leader or changing the members needs the votes of a majority. One rule
-//! is therefore replaced once, and all others stay: a leader is elected by **all surviving replicas** instead of by a
-//! majority. This leader is not a node. It sends a single entry, which makes the survivor with the newest log the only
-//! member; the survivor appends it to its whole log. The survivor is then its own majority and elects itself.
+//! Raft alone cannot do this, because elections and membership changes need a quorum. One rule is therefore replaced
+//! once, and all others stay: a leader is elected by **all surviving replicas** instead of by a quorum. This leader is
+//! not a real node. It sends a single entry, which makes the survivor with the newest log the only member; the survivor
+//! appends the entry after its whole log. The survivor is then its own quorum and elects itself.
 //!
-//! Of two such elections at the same time at most one can succeed. Each needs the vote of every survivor, a vote is on
-//! disk before it is given, and a replica votes for no log that is shorter than its own. When a survivor gets the
-//! second request, it has either voted in a later term already, and then the entry of the first election is refused; or
-//! it has that entry, and then the second election is refused.
+//! At most one of two concurrent recovery elections can succeed. Each needs the vote of every survivor, a vote is
+//! persisted before it is granted, and a replica never votes for a log that is shorter than its own. When a survivor
+//! gets the second request, either it has already voted in a later term, and the entry of the first election is
+//! rejected; or it has that entry, and the second election is rejected.
 //!
 //! Invariants: nothing in the survivor's log is lost; the term of the entry is higher than any term known to a
-//! survivor. Whether the lost members are really stopped cannot be checked here: the caller must keep them out.
+//! survivor. This module cannot check that the lost members have really stopped, so the caller must fence them off.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -30,37 +30,37 @@ use crate::renamed::node_ids;
 use crate::types::{Entry, LeaderId, LogId, Membership, Payload, Types, Vote};
 use crate::wire;
 
-/// Time limit for the vote of one survivor, which includes a write to its disk.
+/// Timeout for the vote of one survivor, which includes a write to its disk.
 const VOTE_WITHIN: Duration = Duration::from_secs(5);
 
 /// The state of a replica, for deciding about the recovery of its group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SurvivorState {
-    /// Term and index of the last entry in its log. The replica with the highest value has the newest log.
+    /// Term and index of the last entry in the replica's log. The replica with the highest value has the newest log.
     pub last: (u64, u64),
     /// The last committed entry that this replica has.
     pub committed_index: u64,
     /// The last committed entry reported by the leader; higher than `committed_index` if the replica was behind.
     pub told_committed_index: u64,
-    /// True if the replica was created anew and does not have the whole state yet.
+    /// True if the replica was re-created and does not have the whole state yet.
     pub is_partial: bool,
-    /// The voters as this replica knows them: two sets during a change of members, each of which needs a majority.
+    /// The voters as this replica knows them: two sets during a membership change, each of which needs a quorum.
     pub voters: Vec<BTreeSet<NodeId>>,
 }
 
-/// The reason why a group does not continue with this replica alone. Nothing has changed.
+/// The reason why this replica cannot become the only member of its group. Nothing has changed.
 #[derive(Debug, Clone, thiserror::Error, PartialEq, Eq)]
 pub enum SurvivorError {
-    /// The group still has a majority.
-    #[error("a majority of its voters is left: start them, and the group elects a leader")]
+    /// The group still has a quorum.
+    #[error("a quorum of voters remains: start them, and the group will elect a leader")]
     HasMajority,
     /// This replica has no state, or not all of it yet.
-    #[error("this replica was still being made when the others were lost: it does not have the whole state")]
+    #[error("this replica has incomplete state: it was still catching up when the others were lost")]
     Partial,
     /// Another survivor has a newer log, has heard from a leader, or has voted for another node.
     #[error("node {node} does not agree: {why}")]
     Refused {
-        /// The node that refused.
+        /// The node that rejected the request.
         node: NodeId,
         /// The reason.
         why: String,
@@ -105,9 +105,9 @@ impl Group {
         })
     }
 
-    /// Makes this replica the only member of its group, with everything in its log. `gone` are permanently lost, and
-    /// the caller must keep them out; `survivors` are all other nodes with a complete replica. Returns the index of the
-    /// entry that records the change; the replica becomes leader shortly afterwards.
+    /// Makes this replica the only member of its group, keeping everything in its log. `gone` are the permanently lost
+    /// nodes, which the caller must fence off; `survivors` are all other nodes with a complete replica. Returns the
+    /// index of the entry that records the change; the replica becomes leader shortly afterwards.
     ///
     /// # Errors
     /// [`SurvivorError`].
@@ -148,7 +148,7 @@ impl Group {
         })
     }
 
-    /// Appends the only entry of the leader elected for this purpose.
+    /// Appends the single entry of the recovery leader.
     async fn append_alone(&self, leader: LeaderId, last: LogId) -> Result<u64, SurvivorError> {
         let me = self.inner.shared.node;
         let at = LogId::new_term_index(leader.term(), last.index + 1);
@@ -164,7 +164,7 @@ impl Group {
         match reply.into_stream_result(Some(last), Some(at)) {
             Ok(_) => Ok(at.index),
             Err(error) => {
-                Err(SurvivorError::Refused { node: me, why: format!("somebody else was faster: {error}") })
+                Err(SurvivorError::Refused { node: me, why: format!("another election won: {error}") })
             }
         }
     }
@@ -173,7 +173,7 @@ impl Group {
         Ok(self.inner.raft.with_raft_state(|state| state.log_ids.last().copied()).await?)
     }
 
-    /// Returns the id of a candidate that is not a node; each calling node gets another one.
+    /// Returns the id of a virtual candidate, which differs for each calling node.
     fn candidate_id(&self) -> NodeId {
         NodeId(!self.inner.shared.node.0)
     }
@@ -181,7 +181,7 @@ impl Group {
     /// Returns the highest term that any survivor has seen.
     async fn newest_term(&self, survivors: &BTreeSet<NodeId>) -> Result<u64, SurvivorError> {
         let mine = self.inner.raft.metrics().borrow_watched().current_term;
-        // A vote in an old term changes nothing, and the refusal contains the present term.
+        // A vote request for an old term changes nothing, and the rejection contains the current term.
         let request = VoteRequest::new(
             Vote { leader_id: LeaderId::new(0, self.candidate_id()), committed: false },
             None,
@@ -207,17 +207,17 @@ impl Group {
             .hibernation
             .links
             .get(node)
-            .ok_or_else(|| refused("there is no link to it".to_owned()))?;
+            .ok_or_else(|| refused("it is not connected".to_owned()))?;
         let body = Body::Vote(wire::vote_request_to(request, pre_vote));
-        let reply = link.request(self.id(), body).ok_or_else(|| refused("its link ended".to_owned()))?;
+        let reply = link.request(self.id(), body).ok_or_else(|| refused("its link closed".to_owned()))?;
         match timeout(VOTE_WITHIN, reply).await {
             Ok(Some(Body::VoteReply(reply))) => {
                 wire::vote_reply_from(reply).map_err(|error| refused(error.to_string()))
             }
             Ok(Some(Body::Refused(why))) => Err(refused(why)),
-            Ok(Some(_)) => Err(refused("an answer of another kind".to_owned())),
-            Ok(None) => Err(refused("its link ended".to_owned())),
-            Err(_) => Err(refused("no answer in time".to_owned())),
+            Ok(Some(_)) => Err(refused("unexpected response type".to_owned())),
+            Ok(None) => Err(refused("its link closed".to_owned())),
+            Err(_) => Err(refused("the vote request timed out".to_owned())),
         }
     }
 }
@@ -226,7 +226,7 @@ fn check_granted(node: NodeId, reply: &VoteResponse<Types>) -> Result<(), Surviv
     if reply.vote_granted {
         return Ok(());
     }
-    let last = reply.last_log_id.map_or("nothing".to_owned(), |last| last.to_string());
-    let why = format!("its log ends with {last}, or it has voted or heard from a leader just now");
+    let last = reply.last_log_id.map_or("none".to_owned(), |last| last.to_string());
+    let why = format!("its log is newer (last entry: {last}), or it has just voted or heard from a leader");
     Err(SurvivorError::Refused { node, why })
 }

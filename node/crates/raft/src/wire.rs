@@ -15,16 +15,16 @@ use prost::Message;
 
 use crate::types::{Command, Entry, LeaderId, LogId, Membership, StoredMembership, Types, Vote};
 
-/// Invalid bytes: written by a newer release, or damaged.
+/// Invalid bytes, which are corrupt or were written by a newer release.
 #[derive(Debug, Clone, thiserror::Error, PartialEq, Eq)]
 pub(crate) enum InvalidMessage {
-    #[error("not a message: {0}")]
+    #[error("cannot decode the message: {0}")]
     Decode(#[from] prost::DecodeError),
     #[error("{0} is missing")]
     Missing(&'static str),
-    #[error("entry {0} has a payload of an unknown kind: it was written by a newer release")]
+    #[error("entry {0} has an unknown payload type: it was written by a newer release")]
     UnknownPayload(u64),
-    #[error("members: {0}")]
+    #[error("invalid membership: {0}")]
     Members(String),
 }
 
@@ -133,7 +133,7 @@ pub(crate) fn append_from(request: v1::AppendRequest) -> Result<AppendEntriesReq
     })
 }
 
-/// A follower's answer to an append: the last matching entry, or the reason why the stream ends.
+/// A follower's response to an append: the last matching entry, or the reason why the stream ends.
 pub(crate) type AppendResult = Result<Option<LogId>, StreamAppendError<Types>>;
 
 pub(crate) fn append_reply_to(result: AppendResult) -> v1::AppendReply {
@@ -147,17 +147,17 @@ pub(crate) fn append_reply_to(result: AppendResult) -> v1::AppendReply {
     v1::AppendReply { kind: kind.into(), last, vote }
 }
 
-/// Decodes the answer to an append. `prev` is the entry named in the request; a conflict refers to it.
+/// Decodes the response to an append. `prev` is the previous log id in the request, to which a conflict refers.
 pub(crate) fn append_reply_from(
     reply: v1::AppendReply,
     prev: Option<LogId>,
 ) -> Result<AppendResult, InvalidMessage> {
     let kind =
-        v1::append_reply::Kind::try_from(reply.kind).map_err(|_| InvalidMessage::Missing("kind of reply"))?;
+        v1::append_reply::Kind::try_from(reply.kind).map_err(|_| InvalidMessage::Missing("reply type"))?;
     Ok(match kind {
         v1::append_reply::Kind::Success => Ok(reply.last.map(log_id_from)),
         v1::append_reply::Kind::Conflict => Err(StreamAppendError::Conflict(
-            prev.or(reply.last.map(log_id_from)).ok_or(InvalidMessage::Missing("place of the conflict"))?,
+            prev.or(reply.last.map(log_id_from)).ok_or(InvalidMessage::Missing("conflicting log id"))?,
         )),
         v1::append_reply::Kind::HigherVote => Err(StreamAppendError::HigherVote(vote_from(reply.vote)?)),
     })
@@ -232,7 +232,7 @@ pub(crate) fn transfer_reply_from(
     request: &TransferLeaderRequest<Types>,
 ) -> Result<Result<(), TransferLeaderError<Types>>, InvalidMessage> {
     use v1::transfer_reply::Kind;
-    Ok(match Kind::try_from(reply.kind).map_err(|_| InvalidMessage::Missing("kind of reply"))? {
+    Ok(match Kind::try_from(reply.kind).map_err(|_| InvalidMessage::Missing("reply type"))? {
         Kind::Accepted => Ok(()),
         Kind::VoteChanged => Err(TransferLeaderError::VoteChanged {
             expected: *request.from_leader(),
@@ -278,13 +278,13 @@ mod tests {
             if let EntryPayload::Normal(Command::Given(command)) = &read.payload {
                 assert!(bytes.as_ptr_range().contains(&command.as_ptr()), "a slice of what was read");
             }
-            assert_eq!(entry_to(read).as_ptr(), bytes.as_ptr(), "the same bytes go on");
+            assert_eq!(entry_to(read).as_ptr(), bytes.as_ptr(), "the same bytes are reused");
         }
     }
 
     /// The entries in the logs of the first release; they must stay readable.
     #[test]
-    fn the_bytes_of_entries_stay_as_they_are() {
+    fn the_entry_encoding_is_stable() {
         let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
         let bytes: Vec<String> = entries().into_iter().map(|entry| hex(&entry_to(entry))).collect();
         assert_eq!(
@@ -299,10 +299,10 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_of_a_newer_release_is_refused_by_its_index() {
+    fn an_entry_from_a_newer_release_is_rejected_with_its_index() {
         let id = v1::LogId { term: 1, index: 9 };
         let mut newer = v1::Entry { id: Some(id), payload: None }.encode_to_vec();
-        newer.extend([0x3a, 0x01, 0x00]); // field 7, of which this release knows nothing
+        newer.extend([0x3a, 0x01, 0x00]); // field 7, which is unknown to this release
         assert_eq!(entry_from(newer.into()), Err(InvalidMessage::UnknownPayload(9)));
     }
 }

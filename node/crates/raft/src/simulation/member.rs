@@ -1,4 +1,4 @@
-//! One run of one node: its tasks run, are paused, or are gone.
+//! One run of one node, whose tasks are running, paused or killed.
 
 use std::cell::RefCell;
 use std::pin::Pin;
@@ -68,21 +68,21 @@ impl SimulatedNode {
             state.condition = Condition::Gone;
             std::mem::take(&mut state.waiting)
         };
-        // Tasks that wait in `runs` learn of it; the member's own tasks see that they are gone and do nothing.
+        // Wakes the tasks that wait in `runs`. The node's own tasks see that it was killed and do nothing.
         waiting.into_iter().for_each(Waker::wake);
     }
 
-    /// Returns true if it was killed.
+    /// Returns true if the node was killed.
     pub fn is_gone(&self) -> bool {
         self.0.lock().condition == Condition::Gone
     }
 
-    /// Returns the number of times that its tasks have run since the last call.
+    /// Returns the number of times that the node's tasks were polled since the last call.
     pub fn take_steps(&self) -> u64 {
         std::mem::take(&mut self.0.lock().steps)
     }
 
-    /// Waits until the node is not paused. Returns false if it is gone.
+    /// Waits until the node is not paused. Returns false if it was killed.
     pub async fn runs(&self) -> bool {
         std::future::poll_fn(|cx| {
             let mut state = self.0.lock();
@@ -123,7 +123,7 @@ impl SimulatedNode {
     }
 }
 
-/// Makes a member the current one until dropped.
+/// Makes a simulated node the current one until dropped.
 struct MemberGuard(Option<SimulatedNode>);
 
 impl MemberGuard {

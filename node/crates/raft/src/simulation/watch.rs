@@ -26,7 +26,7 @@ pub(crate) struct Receiver<T> {
 
 impl<T> Sender<T> {
     fn inner(&self) -> &tokio_watch::Sender<T> {
-        self.inner.as_ref().expect("it is taken in drop only")
+        self.inner.as_ref().expect("the sender is taken only in drop")
     }
 
     fn ring(&self) {

@@ -1,4 +1,4 @@
-//! Groups that have permanently lost their majority: exactly one survivor continues, with everything in its log.
+//! Groups that have permanently lost their quorum: exactly one survivor continues, with everything in its log.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -24,7 +24,7 @@ async fn list_with(cluster: &Cluster, node: NodeId, command: Command) -> Vec<Com
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_that_is_left_goes_on_with_all_that_was_acknowledged_to_it() {
+async fn a_surviving_follower_continues_with_all_acknowledged_writes() {
     let mut cluster = Cluster::of_three(|_| {}).await;
     let mut written = write_all(&cluster, 1, 1..50).await;
     cluster.agree_on(&written).await;
@@ -41,34 +41,34 @@ async fn a_follower_that_is_left_goes_on_with_all_that_was_acknowledged_to_it() 
         group.become_sole_member(&[leader, other].into(), &BTreeSet::new()).await.ok()
     })
     .await;
-    assert_eq!(index, before.last.1 + 1, "behind the whole log");
+    assert_eq!(index, before.last.1 + 1, "appended after the whole log");
     assert_eq!(cluster.leader().await, left);
     assert_eq!(cluster.nodes[&left].toy.list(), written);
     let refused =
         cluster.nodes[&left].group.become_sole_member(&[leader, other].into(), &BTreeSet::new()).await;
-    assert_eq!(refused, Err(SurvivorError::HasMajority), "it is all of its group now");
+    assert_eq!(refused, Err(SurvivorError::HasMajority), "the survivor is now the only member");
     written.extend(write_all(&cluster, 1, 50..60).await);
 
-    // Also after a restart, and then with new members, which get everything.
+    // The group survives a restart, and new members then receive everything.
     cluster.close(left).await;
     cluster.open(left).await;
     assert_eq!(cluster.leader().await, left);
     cluster.add(NodeId(44)).await;
     cluster.link_all();
     let group = cluster.nodes[&left].group.clone();
-    group.add_learner(NodeId(44)).await.expect("a leader takes in a learner");
+    group.add_learner(NodeId(44)).await.expect("a leader adds a learner");
     group.change_voters([left, NodeId(44)].into()).await.expect("and makes it a voter");
     written.extend(write_all(&cluster, 1, 60..70).await);
     cluster.agree_on(&written).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_leader_had_and_nobody_confirmed_is_kept() {
+async fn a_surviving_leader_keeps_its_uncommitted_entries() {
     let mut cluster = Cluster::of_three(|_| {}).await;
     let written = write_all(&cluster, 1, 1..10).await;
     let (leader, [one, other]) = cluster.followers().await;
-    // The old leader's lease is still valid for a moment, so it accepts the command; later it cannot be known if the
-    // command was acknowledged.
+    // The old leader's lease is still valid for a moment, so it accepts the command. Afterwards it is impossible to
+    // know whether the command was acknowledged.
     cluster.isolate(leader);
     let group = cluster.nodes[&leader].group.clone();
     let tail = command(2, 1);
@@ -88,11 +88,11 @@ async fn what_a_leader_had_and_nobody_confirmed_is_kept() {
     .await;
     assert_eq!(list_with(&cluster, leader, tail).await, [written, vec![tail]].concat());
     let answer = proposed.await.expect("a task");
-    println!("whoever proposed it was told {answer:?}");
+    println!("the proposer received {answer:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_two_survivors_that_go_on_at_the_same_time_one_does() {
+async fn exactly_one_of_two_concurrent_recoveries_succeeds() {
     let ids = [11, 22, 33, 44, 55].map(NodeId);
     let mut wins = Vec::new();
     for round in 0..2 {
@@ -105,9 +105,9 @@ async fn of_two_survivors_that_go_on_at_the_same_time_one_does() {
             cluster.close(*id).await;
         }
         let [a, b] = left.map(|id| cluster.nodes[&id].group.clone());
-        // Repeated until one succeeds: before that each may refuse because its lease has not ended or because it has
-        // voted. Without a random delay this could go on forever.
-        let won = until("one of them to go on", || async {
+        // Retry until one succeeds. Before that, each may reject the other because its lease has not expired or because
+        // it has voted. Without a random delay, this could livelock.
+        let won = until("one recovery to succeed", || async {
             let at_a = [left[1]].into();
             let at_b = [left[0]].into();
             let later = async {
@@ -125,7 +125,7 @@ async fn of_two_survivors_that_go_on_at_the_same_time_one_does() {
         let again = cluster.nodes[&loser].group.become_sole_member(&gone, &[winner].into()).await;
         assert!(matches!(again, Err(SurvivorError::Refused { .. })), "its log is older now: {again:?}");
         let group = cluster.nodes[&winner].group.clone();
-        group.add_learner(loser).await.expect("a leader takes in a learner");
+        group.add_learner(loser).await.expect("a leader adds a learner");
         cluster.agree_on(&written).await;
         wins.push(won);
     }
@@ -133,7 +133,7 @@ async fn of_two_survivors_that_go_on_at_the_same_time_one_does() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_survivor_with_an_older_log_is_not_let() {
+async fn a_survivor_with_an_older_log_is_rejected() {
     let ids = [11, 22, 33, 44, 55].map(NodeId);
     let mut cluster = Cluster::of(&ids, |_| {}).await;
     let mut written = write_all(&cluster, 1, 1..10).await;
@@ -151,11 +151,12 @@ async fn a_survivor_with_an_older_log_is_not_let() {
         cluster.close(*id).await;
     }
     cluster.link(stale, newest);
-    // While a lease may be valid, the other node refuses because of it; afterwards because of the older log.
+    // The other node rejects the vote because of the lease while it may be valid, and afterwards because of the older
+    // log.
     tokio::time::sleep(Duration::from_millis(1_500)).await;
     let refused = cluster.nodes[&stale].group.become_sole_member(&gone, &[newest].into()).await;
     assert!(matches!(refused, Err(SurvivorError::Refused { node, .. }) if node == newest), "{refused:?}");
-    until("the newest to go on", || async {
+    until("the survivor with the newest log to recover", || async {
         cluster.nodes[&newest].group.become_sole_member(&gone, &[stale].into()).await.ok()
     })
     .await;

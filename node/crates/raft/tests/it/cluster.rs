@@ -25,12 +25,12 @@ use crate::toy::{Command, Toy};
 pub(crate) const GROUP: GroupId = GroupId(7);
 /// The ids of the nodes in a cluster of three.
 pub(crate) const NODES: [NodeId; 3] = [NodeId(11), NodeId(22), NodeId(33)];
-/// Time limit for any condition that a test waits for.
+/// Timeout for any condition that a test waits for.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 /// The shortest election timeout of [`long_timeouts`].
 pub(crate) const LONG_ELECTION_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Short enough that the appends in flight are answered before they reach their time limit.
+/// Short enough that the appends in flight are acknowledged before they time out.
 const SLOWLY: Duration = Duration::from_millis(40);
 
 /// The installation time of a large state.
@@ -62,11 +62,11 @@ pub(crate) struct Tap {
     pub(crate) messages: AtomicUsize,
     /// A node whose messages are lost, although its links are up.
     pub(crate) mute: AtomicU64,
-    /// A node that gets nothing but signs of life and the answers to its questions.
+    /// A node that receives only responses to its own requests and pings.
     pub(crate) signs_of_life_only: AtomicU64,
-    /// A node that takes [`SLOWLY`] for each append, but answers.
+    /// A node that responds, but takes [`SLOWLY`] for each append.
     pub(crate) slow: AtomicU64,
-    /// If true, a node that gets a copy neither receives nor answers anything for [`INSTALLS`] at its end.
+    /// If true, a node neither receives nor responds for [`INSTALLS`] at the end of a snapshot transfer.
     pub(crate) installs_slowly: AtomicBool,
 }
 
@@ -88,7 +88,7 @@ pub(crate) struct Node {
 }
 
 impl Cluster {
-    /// Creates three linked nodes with a founded group and a ready leader.
+    /// Creates three linked nodes with an initialized group and a ready leader.
     pub(crate) async fn of_three(config: fn(&mut Config)) -> Cluster {
         Cluster::of(&NODES, config).await
     }
@@ -128,7 +128,7 @@ impl Cluster {
         }
         cluster.link_all();
         for node in cluster.nodes.values() {
-            node.group.found(BTreeSet::from(NODES)).await.expect("it was founded by what it loaded");
+            node.group.found(BTreeSet::from(NODES)).await.expect("the load has already initialized the group");
         }
         cluster.leader().await;
         cluster
@@ -140,7 +140,7 @@ impl Cluster {
         self.open(id).await;
     }
 
-    /// Opens a node's folder and its replica, without links.
+    /// Opens a node's data directory and its replica, without links.
     pub(crate) async fn open(&mut self, id: NodeId) {
         self.open_after(id, None).await;
     }
@@ -163,7 +163,7 @@ impl Cluster {
         self.nodes.insert(id, Node { store, links, groups, group, toy });
     }
 
-    /// Stops a node; for the others it looks like a crash, because its links end first.
+    /// Stops a node. To the others it looks like a crash, because its links close first.
     pub(crate) async fn close(&mut self, id: NodeId) {
         self.isolate(id);
         let node = self.nodes.remove(&id).unwrap();
@@ -299,10 +299,10 @@ pub(crate) async fn propose(group: &Group, command: Bytes) -> Result<Bytes, Prop
     group.propose(command, move |answer| {
         let _ = sender.send(answer);
     });
-    receiver.await.expect("every proposal is answered")
+    receiver.await.expect("every proposal completes")
 }
 
-/// Waits for a condition; on a time-out the test names it.
+/// Waits for a condition, and fails with its description on timeout.
 pub(crate) async fn until<T, F: Future<Output = Option<T>>>(
     what: &str,
     mut condition: impl FnMut() -> F,
@@ -312,7 +312,7 @@ pub(crate) async fn until<T, F: Future<Output = Option<T>>>(
         if let Some(value) = condition().await {
             return value;
         }
-        assert!(begun.elapsed() < PATIENCE, "waited in vain for {what}");
+        assert!(begun.elapsed() < PATIENCE, "timed out waiting for {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }

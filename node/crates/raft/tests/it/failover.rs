@@ -1,4 +1,4 @@
-//! The survivors of a leader whose links have ended do not wait for an election timeout.
+//! When a leader's links close, the surviving replicas do not wait for an election timeout.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ async fn survivors_campaign_again_if_their_first_attempts_fail() {
     sleep(LEASE + Duration::from_millis(500)).await;
     cluster.link(first, second);
 
-    // The election timeout ends almost a whole lease after those turns.
+    // The election timeout expires almost a whole lease after those turns.
     let elected = timeout(LEASE * 2 / 3, cluster.leader_among(&[first, second])).await;
     assert!(elected.is_ok(), "the survivors wait for their election timeout");
 }

@@ -46,7 +46,7 @@ fn term_of(cluster: &Cluster) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_idle_group_says_nothing_but_that_its_nodes_live() {
+async fn an_idle_group_sends_only_pings() {
     let cluster = sleeping().await;
     let leader = leader_of(&cluster);
     let term = term_of(&cluster);
@@ -57,16 +57,16 @@ async fn an_idle_group_says_nothing_but_that_its_nodes_live() {
 
     all_asleep(&cluster).await;
     assert_eq!((leader_of(&cluster), term_of(&cluster)), (leader, term), "nobody was elected");
-    // Two pairs of nodes; each side pings at most once a heartbeat and gets an answer. A group that is awake sends
-    // twice as many for itself.
+    // Two pairs of nodes; each side pings at most once per heartbeat interval and gets a response. A group that is
+    // awake sends twice as many messages on its own.
     assert!(messages <= 15 * 2 * 2 * 2, "{messages} messages in 3 s");
-    assert!(messages > 0, "its nodes live");
+    assert!(messages > 0, "the nodes exchange pings");
     let status = cluster.nodes[&leader].group.status();
-    assert!(status.asleep && status.answering.len() == 2, "a link stands for an answer: {status:?}");
+    assert!(status.asleep && status.answering.len() == 2, "a live link counts as a response: {status:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_waits_for_a_sleeping_leader_is_served_by_it() {
+async fn a_sleeping_leader_wakes_and_serves_requests() {
     let cluster = sleeping().await;
     let leader = leader_of(&cluster);
     let term = term_of(&cluster);
@@ -77,8 +77,8 @@ async fn who_waits_for_a_sleeping_leader_is_served_by_it() {
     all_asleep(&cluster).await;
     // Longer than a lease, which could otherwise still be valid.
     tokio::time::sleep(Duration::from_millis(1_100)).await;
-    assert!(group.serves_reads().is_err(), "asleep it vouches for nothing");
-    until("it to wake for who has asked", || async { group.serves_reads().is_ok().then_some(()) }).await;
+    assert!(group.serves_reads().is_err(), "a sleeping leader has no lease");
+    until("the read to wake the leader", || async { group.serves_reads().is_ok().then_some(()) }).await;
 
     all_asleep(&cluster).await;
     tokio::time::sleep(Duration::from_millis(1_100)).await;
@@ -86,11 +86,11 @@ async fn who_waits_for_a_sleeping_leader_is_served_by_it() {
     propose(group, command(2).encode()).await.expect("for a write, at the first try");
     cluster.agree_on(&[command(1), command(2)]).await;
     let awake = cluster.nodes.values().all(|node| !node.group.is_asleep());
-    assert!(awake, "the others are told");
+    assert!(awake, "the followers are woken too");
     assert_eq!(term_of(&cluster), term, "nobody was elected for that");
 }
 
-/// Returns a sleeping group whose members can be asked whether they sleep, and whose leader's lease is over.
+/// Returns a sleeping group whose members support the sleep query, and whose leader's lease has expired.
 async fn sleeping_without_a_lease() -> Cluster {
     let cluster = sleeping().await;
     let group = &cluster.nodes[&leader_of(&cluster)].group;
@@ -156,7 +156,7 @@ async fn a_leader_that_freezes_asleep_is_replaced_although_its_links_are_up() {
     let ids: Vec<NodeId> = cluster.nodes.keys().copied().filter(|id| *id != leader).collect();
     let next = cluster.leader_among(&ids).await;
     propose(&cluster.nodes[&next].group, command(2).encode()).await.expect("two of three are left");
-    assert!(cluster.nodes[&leader].group.serves_reads().is_err(), "who slept through it vouches for nothing");
+    assert!(cluster.nodes[&leader].group.serves_reads().is_err(), "the old leader has no lease");
 
     cluster.tap.mute.store(0, Ordering::Relaxed);
     cluster.agree_on(&[command(1), command(2)]).await;
@@ -164,13 +164,13 @@ async fn a_leader_that_freezes_asleep_is_replaced_although_its_links_are_up() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_that_loses_its_leader_alone_deposes_nobody() {
+async fn a_follower_cut_off_from_the_leader_does_not_depose_it() {
     let mut cluster = sleeping().await;
     let leader = leader_of(&cluster);
     let term = term_of(&cluster);
     let follower = *cluster.nodes.keys().find(|id| **id != leader).unwrap();
     cluster.cut(leader, follower);
-    // More than two time-outs, in which it repeatedly asks the other follower for its vote.
+    // More than two election timeouts, during which the follower repeatedly requests the other follower's vote.
     tokio::time::sleep(Duration::from_millis(2_500)).await;
     assert!(!cluster.nodes[&follower].group.is_asleep());
     assert_eq!(cluster.nodes[&leader].group.leader(), Some(leader));
@@ -185,7 +185,7 @@ async fn a_follower_that_loses_its_leader_alone_deposes_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_group_that_misses_a_member_stays_awake() {
+async fn a_group_with_a_member_down_stays_awake() {
     let mut cluster = sleeping().await;
     let leader = leader_of(&cluster);
     let follower = *cluster.nodes.keys().find(|id| **id != leader).unwrap();
@@ -202,7 +202,7 @@ async fn a_group_that_misses_a_member_stays_awake() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn changes_of_members_and_of_the_leader_wake_it() {
+async fn membership_changes_and_leadership_transfers_wake_the_group() {
     let mut cluster = sleeping().await;
     let leader = leader_of(&cluster);
     cluster.add(NodeId(44)).await;
@@ -226,7 +226,7 @@ async fn a_group_that_is_used_does_not_sleep() {
     let leader = cluster.leader().await;
     let group = &cluster.nodes[&leader].group;
     for _ in 0..20 {
-        // More often than a group has to be idle before it sleeps.
+        // The interval is shorter than the idle time after which a group sleeps.
         tokio::time::sleep(IDLE / 6).await;
         assert_eq!(group.serves_reads(), Ok(()));
     }

@@ -1,4 +1,4 @@
-//! A replica names a leader only while one can serve, awake or asleep.
+//! A replica reports a leader only while that leader can serve, whether the group is awake or asleep.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ async fn names_nobody(cluster: &Cluster, left: NodeId) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_whose_majority_is_gone_leads_nobody() {
+async fn a_leader_without_a_quorum_is_not_reported_as_leader() {
     let mut cluster = Cluster::of_three(|_| {}).await;
     let (leader, followers) = cluster.followers().await;
     for follower in followers {
@@ -24,7 +24,7 @@ async fn a_leader_whose_majority_is_gone_leads_nobody() {
     let status = cluster.nodes[&leader].group.status();
     assert!(
         status.leads && status.answering.is_empty(),
-        "it has no successor, and nobody answers: {status:?}"
+        "it has no successor, and no member responds: {status:?}"
     );
 
     cluster.open(followers[0]).await;
@@ -34,30 +34,30 @@ async fn a_leader_whose_majority_is_gone_leads_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_that_is_left_does_not_name_the_lost_leader() {
+async fn a_surviving_follower_does_not_report_the_lost_leader() {
     let mut cluster = Cluster::of_three(|_| {}).await;
     let (leader, [left, other]) = cluster.followers().await;
     cluster.close(other).await;
     cluster.close(leader).await;
     names_nobody(&cluster, left).await;
 
-    // After a restart it knows the lost leader from its disk.
+    // After a restart, the follower reads the lost leader from its disk.
     cluster.close(left).await;
     cluster.open(left).await;
     assert_eq!(cluster.nodes[&left].group.leader(), None);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_sleeping_group_has_a_leader_as_long_as_its_peers_are_there() {
+async fn a_sleeping_group_has_a_leader_as_long_as_its_peers_are_up() {
     let mut cluster = Cluster::of_three(|config| config.hibernate_after = Duration::from_millis(600)).await;
     let leader = cluster.leader().await;
     let asleep = || async { cluster.nodes.values().all(|node| node.group.is_asleep()).then_some(()) };
     until("all replicas to sleep", asleep).await;
-    // Longer than an awake group may be without a sign of its leader.
+    // Longer than a group that is awake may go without leader contact.
     tokio::time::sleep(Duration::from_millis(3_500)).await;
     for node in cluster.nodes.values() {
         assert_eq!(node.group.leader(), Some(leader));
-        assert!(node.group.is_asleep(), "the question wakes nobody");
+        assert!(node.group.is_asleep(), "the query wakes no replica");
     }
     for id in NODES.into_iter().filter(|id| *id != leader) {
         cluster.close(id).await;

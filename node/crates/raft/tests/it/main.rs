@@ -39,7 +39,7 @@ async fn write_all(cluster: &Cluster, writer: u64, numbers: std::ops::Range<u64>
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_acknowledged_is_on_every_node_and_read_on_the_leader() {
+async fn acknowledged_writes_reach_every_node_and_are_readable_on_the_leader() {
     let cluster = Cluster::of_three(|_| {}).await;
     let written = write_all(&cluster, 1, 1..50).await;
 
@@ -80,7 +80,7 @@ async fn a_dead_leader_is_replaced_within_two_seconds_and_nothing_acknowledged_i
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn all_nodes_come_back_from_their_folders() {
+async fn all_nodes_recover_from_their_data_directories() {
     let mut cluster = Cluster::of_three(|_| {}).await;
     let mut written = write_all(&cluster, 1, 1..30).await;
 
@@ -91,7 +91,7 @@ async fn all_nodes_come_back_from_their_folders() {
     for id in &ids {
         cluster.open(*id).await;
         let group = &cluster.nodes[id].group;
-        group.found(ids.iter().copied().collect()).await.expect("founding again changes nothing");
+        group.found(ids.iter().copied().collect()).await.expect("initializing again changes nothing");
     }
     cluster.link_all();
     let leader = cluster.leader().await;
@@ -131,14 +131,14 @@ async fn a_cut_off_leader_serves_no_reads_once_another_may_have_taken_writes() {
     assert!(propose(&cluster.nodes[&next].group, command(1, 10).encode()).await.is_ok());
 
     cluster.link_all();
-    let lost = tokio::time::timeout(Duration::from_secs(10), lost).await.expect("an answer").unwrap();
+    let lost = tokio::time::timeout(Duration::from_secs(10), lost).await.expect("a result").unwrap();
     assert!(matches!(lost, Err(ProposeError::Unknown | ProposeError::NotLeader { .. })), "{lost:?}");
     let expected = [written, vec![command(1, 10)]].concat();
     cluster.agree_on(&expected).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_log_has_an_end_in_bytes_whoever_is_away() {
+async fn the_log_size_is_bounded_while_a_follower_is_down() {
     let mut cluster = Cluster::of_three(|config| config.log_bytes_max = 3_200).await;
     let (leader, [away, _]) = cluster.followers().await;
     cluster.close(away).await;
@@ -154,13 +154,13 @@ async fn a_log_has_an_end_in_bytes_whoever_is_away() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_log_has_an_end_in_bytes_whoever_is_slow() {
+async fn the_log_size_is_bounded_while_a_follower_is_slow() {
     let cluster = Cluster::of_three(|config| config.log_bytes_max = 3_200).await;
     let (leader, [slow, _]) = cluster.followers().await;
     cluster.tap.slow.store(slow.0, Ordering::Relaxed);
     let begun = Instant::now();
     let mut written = Vec::new();
-    // Without a pause, so that the slow node always has an unanswered append.
+    // No pauses, so that the slow node always has an append in flight.
     let mut purged = None;
     while purged < Some(400) {
         assert!(begun.elapsed() < PATIENCE, "{} written, purged up to {purged:?}", written.len());
@@ -173,7 +173,7 @@ async fn a_log_has_an_end_in_bytes_whoever_is_slow() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_behind_the_purged_log_catches_up_by_snapshot_while_writes_go_on() {
+async fn a_follower_behind_the_purged_log_catches_up_by_snapshot_while_writes_continue() {
     let mut cluster = Cluster::of_three(|config| {
         config.snapshot_after_entries = 100;
         config.log_keep_entries = 50;
@@ -207,7 +207,7 @@ async fn a_follower_behind_the_purged_log_catches_up_by_snapshot_while_writes_go
     }
     cluster.agree_on(&written).await;
 
-    // It is a full member again: it keeps its state after a restart, and can lead.
+    // The follower is a full member again: it keeps its state after a restart, and can lead.
     cluster.close(away).await;
     cluster.open(away).await;
     cluster.link_all();
@@ -215,7 +215,7 @@ async fn a_follower_behind_the_purged_log_catches_up_by_snapshot_while_writes_go
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_copy_is_enough_however_much_is_written_while_it_is_installed() {
+async fn one_snapshot_is_enough_however_much_is_written_while_it_is_installed() {
     let mut cluster = Cluster::of_three(|config| {
         config.snapshot_after_entries = 100;
         config.log_keep_entries = 50;
@@ -239,12 +239,12 @@ async fn one_copy_is_enough_however_much_is_written_while_it_is_installed() {
     }
     assert!(written.len() > 600, "more than the log keeps was written meanwhile: {}", written.len());
     let copies = cluster.tap.chunks.lock().iter().filter(|offset| **offset == 0).count();
-    assert_eq!(copies, 1, "the log went on where the copy ended");
+    assert_eq!(copies, 1, "replication continued where the snapshot ended");
     cluster.agree_on(&written).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_replica_stops_where_the_log_says_that_something_is_used_that_it_does_not_know() {
+async fn a_replica_stops_at_the_entry_that_enables_an_unknown_feature() {
     let tides = || v1::Feature { name: "tides".to_owned(), release: "9.1.0".to_owned() };
     let knows_tides = |config: &mut Config| {
         config.release.features.push(v1::Feature { name: "tides".to_owned(), release: "9.1.0".to_owned() });
@@ -268,20 +268,20 @@ async fn a_replica_stops_where_the_log_says_that_something_is_used_that_it_does_
     let expected = format!("apply stopped at entry {next}: the cluster uses tides, which release");
     let stopped = status.stopped.unwrap();
     assert!(stopped.starts_with(&expected) && stopped.contains("start release 9.1.0"), "{stopped}");
-    assert_eq!(cluster.nodes[&old].toy.list(), written[..9], "what stands before it is applied");
+    assert_eq!(cluster.nodes[&old].toy.list(), written[..9], "the earlier entries are applied");
     for node in [leader, other] {
         let group = &cluster.nodes[&node].group;
-        until("the others to go on", || async { has(&group.features(), "tides").then_some(()) }).await;
+        until("the others to continue", || async { has(&group.features(), "tides").then_some(()) }).await;
     }
 
-    // With a release that knows the feature it continues.
+    // With a release that supports the feature, the replica continues.
     cluster.close(old).await;
     cluster.config = knows_tides;
     cluster.open(old).await;
     cluster.link_all();
     cluster.agree_on(&written).await;
 
-    // A node with an older release refuses to start from a copy of such a state.
+    // A node with an older release rejects a snapshot of such a state.
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("copy");
     let leader = cluster.leader().await;
@@ -296,7 +296,7 @@ async fn a_replica_stops_where_the_log_says_that_something_is_used_that_it_does_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_snapshot_that_breaks_off_goes_on_where_it_stopped() {
+async fn an_interrupted_snapshot_transfer_resumes_where_it_stopped() {
     let mut cluster = Cluster::of_three(|config| {
         config.snapshot_after_entries = 100;
         config.log_keep_entries = 50;
@@ -319,9 +319,9 @@ async fn a_snapshot_that_breaks_off_goes_on_where_it_stopped() {
     until("the transfer to break", || async { (!cluster.nodes[&leader].links.is_up(away)).then_some(()) })
         .await;
     cluster.cut(leader, away);
-    assert_eq!(cluster.nodes[&away].toy.list(), [], "half a snapshot is nothing");
+    assert_eq!(cluster.nodes[&away].toy.list(), [], "a partial snapshot is not installed");
 
-    // These commands are not in the copy; the leader must not count them as sent with it.
+    // These commands are not in the snapshot, so the leader must not count them as replicated by it.
     let meanwhile: Vec<Command> = (400..410).map(|number| command(1, number)).collect();
     for command in &meanwhile {
         cluster.write_bytes(command.encode()).await;
@@ -343,7 +343,7 @@ async fn a_snapshot_that_breaks_off_goes_on_where_it_stopped() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn leaderships_are_handed_over_at_once() {
+async fn leadership_is_transferred_without_an_election_timeout() {
     let cluster = Cluster::of_three(long_timeouts).await;
     let mut written = write_all(&cluster, 1, 1..10).await;
     let leader = cluster.leader().await;
@@ -366,7 +366,7 @@ async fn leaderships_are_handed_over_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_another_one_can_take_is_handed_over_and_the_rest_is_led_on() {
+async fn leadership_is_transferred_only_if_a_successor_is_available() {
     let mut cluster = Cluster::of_three(|_| {}).await;
     let leader = cluster.leader().await;
     cluster.nodes[&leader].groups.hand_over_what_can(Duration::from_secs(5)).await;
@@ -380,17 +380,17 @@ async fn what_another_one_can_take_is_handed_over_and_the_rest_is_led_on() {
     .await;
     let begun = Instant::now();
     cluster.nodes[&next].groups.hand_over_what_can(Duration::from_secs(5)).await;
-    assert!(begun.elapsed() < Duration::from_secs(1), "nobody is waited for who cannot take it");
+    assert!(begun.elapsed() < Duration::from_secs(1), "unreachable voters are not waited for");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whoever_is_alone_needs_nobodys_answer_to_serve() {
+async fn a_single_voter_serves_reads_without_heartbeat_responses() {
     let cluster = Cluster::of_one().await;
     let node = &cluster.nodes[&NODES[0]];
     let until = Instant::now() + 3 * banyan_raft::Config::default().election_timeout_max;
     while Instant::now() < until {
         tokio::time::sleep(Duration::from_millis(50)).await;
-        node.group.serves_reads().expect("it is every quorum itself");
+        node.group.serves_reads().expect("a single voter is its own quorum");
     }
     let written = write_all(&cluster, 1, 0..3).await;
     cluster.agree_on(&written).await;
@@ -411,7 +411,7 @@ async fn a_leader_that_is_cut_off_is_not_confirmed_though_its_lease_holds() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nobody_takes_over_when_nobody_is_there() {
+async fn an_isolated_leader_cannot_transfer_leadership() {
     let mut cluster = Cluster::of_three(|_| {}).await;
     let leader = cluster.leader().await;
     cluster.isolate(leader);
@@ -420,7 +420,7 @@ async fn nobody_takes_over_when_nobody_is_there() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_proposal_is_answered_exactly_once_while_leaders_come_and_go() {
+async fn every_proposal_completes_exactly_once_across_leader_changes() {
     let mut cluster = Cluster::of_three(|config| config.proposals_in_flight_max = 64).await;
     let asked = AtomicUsize::new(0);
     let answered = Arc::new(AtomicUsize::new(0));
@@ -457,11 +457,11 @@ async fn every_proposal_is_answered_exactly_once_while_leaders_come_and_go() {
         cluster.open(leader).await;
         cluster.link_all();
     }
-    until("all answers", || async {
+    until("all results", || async {
         (answered.load(Ordering::Relaxed) == asked.load(Ordering::Relaxed)).then_some(())
     })
     .await;
-    assert!(busy.load(Ordering::Relaxed) > 0, "64 in flight, 1,000 proposed at once");
+    assert!(busy.load(Ordering::Relaxed) > 0, "64 in flight, 1,000 proposed in a burst");
     tokio::time::sleep(Duration::from_millis(100)).await;
     assert_eq!(answered.load(Ordering::Relaxed), asked.load(Ordering::Relaxed), "none twice");
     for node in cluster.nodes.values() {
@@ -519,7 +519,7 @@ async fn a_node_joins_as_a_learner_becomes_a_voter_and_replaces_another() {
     cluster.agree_on(&written).await;
 }
 
-/// Writes a copy to a file, piece by piece like a receiver.
+/// Writes a snapshot to a file, chunk by chunk like a receiver.
 async fn save(copy: &Arc<Copy>, file: &Path) {
     let mut bytes = Vec::new();
     loop {
@@ -534,7 +534,7 @@ async fn save(copy: &Arc<Copy>, file: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_group_that_is_founded_from_a_copy_goes_on_from_it_everywhere() {
+async fn a_group_initialized_from_a_snapshot_continues_from_it_on_every_node() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("copy");
     let old = Cluster::of_three(|_| {}).await;
@@ -558,8 +558,8 @@ async fn a_group_that_is_founded_from_a_copy_goes_on_from_it_everywhere() {
     written.extend(write_all(&new, 1, 60..80).await);
     new.agree_on(&written).await;
 
-    // A node that joins with an empty state cannot be brought up to date by the log, although it has all entries ever
-    // written.
+    // A node that joins with an empty state cannot catch up from the log, although the log has every entry ever written
+    // to it.
     new.add(NodeId(44)).await;
     new.link_all();
     let leader = new.leader().await;
@@ -584,7 +584,7 @@ async fn a_group_that_is_founded_from_a_copy_goes_on_from_it_everywhere() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_damaged_copy_is_not_loaded_and_leaves_the_replica_new() {
+async fn a_corrupt_snapshot_is_not_loaded_and_leaves_the_replica_new() {
     let folder = tempfile::tempdir().unwrap();
     let good = folder.path().join("good");
     let bad = folder.path().join("bad");

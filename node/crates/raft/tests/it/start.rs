@@ -1,4 +1,4 @@
-//! Many groups start at the same time: each gets the leader that it should have, and sleeps at once.
+//! Many groups start concurrently: each elects its preferred leader and sleeps immediately.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,15 +12,15 @@ use banyan_storage::GroupId;
 use crate::cluster::{Cluster, NODES, long_timeouts, until};
 use crate::toy::{Command, Toy};
 
-/// More than may elect at the same time.
+/// More groups than may elect concurrently.
 const GROUPS: usize = 100;
 
-/// Returns the node that should lead a group.
+/// Returns the preferred leader of a group.
 fn first(group: usize) -> NodeId {
     NODES[group % NODES.len()]
 }
 
-/// Starts and founds many groups on these nodes.
+/// Starts and initializes many groups on these nodes.
 async fn start_many(cluster: &Cluster, nodes: &[NodeId]) -> Vec<Vec<Group>> {
     let mut groups = Vec::new();
     for number in 0..GROUPS {
@@ -49,7 +49,7 @@ async fn leader(replicas: &[Group], nodes: &[NodeId]) -> (NodeId, Group) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_of_many_groups_is_led_by_who_should_and_sleeps_without_having_been_idle() {
+async fn many_groups_elect_their_preferred_leaders_and_sleep_without_an_idle_period() {
     let cluster = Cluster::of_three(|config| {
         long_timeouts(config);
         config.hibernate_after = Duration::from_secs(600);
@@ -63,7 +63,7 @@ async fn each_of_many_groups_is_led_by_who_should_and_sleeps_without_having_been
         let feature = v1::Feature { name: "keys-group".to_owned(), release: "0.2.0".to_owned() };
         group.enable(vec![feature]).await.unwrap();
     }
-    // A busy machine may let another one take over.
+    // On a busy machine, another replica may win.
     assert!(led_by_first > GROUPS * 9 / 10, "{led_by_first} of {GROUPS}");
     let are_asleep = || async { groups.iter().flatten().all(Group::is_asleep).then_some(()) };
     until("all groups to sleep", are_asleep).await;
@@ -71,7 +71,7 @@ async fn each_of_many_groups_is_led_by_who_should_and_sleeps_without_having_been
     for replicas in &groups {
         let (_, group) = leader(replicas, &NODES).await;
         group.wake().await;
-        assert_eq!(group.serves_reads(), Ok(()), "it serves whoever comes");
+        assert_eq!(group.serves_reads(), Ok(()), "the woken leader serves reads");
     }
 }
 
@@ -100,7 +100,7 @@ async fn a_replica_that_wins_the_first_election_out_of_turn_stays_leader_and_sle
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_group_to_which_somebody_writes_does_not_sleep_at_its_start() {
+async fn a_group_that_receives_writes_does_not_sleep_at_startup() {
     let cluster = Cluster::of_three(|config| config.hibernate_after = Duration::from_secs(600)).await;
     cluster.write(Command { writer: 1, number: 1 }).await;
     let group = &cluster.nodes[&cluster.leader().await].group;
@@ -109,12 +109,12 @@ async fn a_group_to_which_somebody_writes_does_not_sleep_at_its_start() {
     // Longer than all attempts to put it to sleep.
     for _ in 0..20 {
         tokio::time::sleep(Duration::from_millis(50)).await;
-        assert!(!group.is_asleep() && group.serves_reads().is_ok(), "an answer may need it");
+        assert!(!group.is_asleep() && group.serves_reads().is_ok(), "a response may be in flight");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_group_whose_first_leader_does_not_come_gets_another_one() {
+async fn a_group_whose_preferred_leader_is_down_elects_another() {
     let mut cluster = Cluster::of_three(|_| {}).await;
     cluster.close(NODES[0]).await;
     let present = &NODES[1..];
