@@ -1,15 +1,15 @@
-//! The settings of the storage and their reasons.
+//! The storage settings and their rationale.
 
 use std::time::Duration;
 
-/// Settings of one node folder. All limits are for the whole node, not for a group.
+/// Settings for one data directory. All limits apply to the whole node, not to a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Config {
     /// Time for which applied changes stay in memory before they are written to the state's file. A longer time merges
     /// more writes of the same page; changes lost in a crash are replayed from the log. Default 1 s.
     pub write_behind: Duration,
-    /// Bytes of applied changes in memory above which [`crate::GroupState::commit`] waits for the disk. At half of it
-    /// the writer starts early. Default 128 MiB.
+    /// Bytes of applied changes in memory above which [`crate::GroupState::commit`] waits for the disk. At half of this
+    /// limit, the writer starts early. Default 128 MiB.
     pub overlay_bytes_max: usize,
     /// Bytes of recent log entries kept for followers and for apply. Entries that are not on disk yet are always kept;
     /// `log_queue_bytes_max` limits them. Default 8 MiB.
@@ -18,22 +18,21 @@ pub struct Config {
     pub log_queue_bytes_max: usize,
     /// Size at which the log starts a new file. Default 16 MiB.
     pub log_file_bytes: u64,
-    /// Total size of the log files above which old files are freed; entries in them that are still needed are written
-    /// again. Default 512 MiB.
+    /// Total size of the log files above which old files are reclaimed; entries in them that are still needed are
+    /// rewritten. Default 512 MiB.
     pub log_bytes_max: u64,
     /// Interval between searches for old log files. Default 5 s.
     pub log_reclaim_interval: Duration,
     /// Log writes of at least this size are compressed with LZ4; 0 disables compression. Default 0: log writes are
-    /// mostly small, and the processor is scarcer than the disk.
+    /// mostly small, and CPU time is scarcer than disk bandwidth.
     pub log_compression_bytes_min: u64,
-    /// Free bytes of the file system below which [`crate::Disk`] reports that space is short. Default 256 MiB.
+    /// Free bytes on the file system below which [`crate::DiskHealth`] reports low disk space. Default 256 MiB.
     pub free_bytes_min: u64,
     /// Memory for the state's page cache. Default 32 MiB.
     pub state_cache_bytes: u64,
     /// Exports that may run at the same time, for all groups together. Default 1.
     pub exports_max: usize,
-    /// Bytes a second that one export may copy, so that it does not take the disk from everything else. Default 64
-    /// MiB/s.
+    /// Bytes per second that one export may copy, so that it does not starve other disk I/O. Default 64 MiB/s.
     pub export_bytes_per_second_max: u64,
     /// Keys that may change during an export before it must start again. Default 100,000.
     pub export_dirty_keys_max: usize,

@@ -1,4 +1,4 @@
-//! Health of the disk below the folder. A failed write is fatal, but a disk shows earlier that it will fail.
+//! Health of the disk that holds the data directory. A failed write is fatal, but there are earlier warning signs.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -20,13 +20,13 @@ pub enum DiskHealth {
     Silent,
 }
 
-/// Returns the free bytes of the file system below `dir` for this process; `None` if they are unknown.
+/// Returns the bytes available to this process on the file system that holds `dir`; `None` if unknown.
 pub(crate) fn free_bytes(dir: &Path) -> Option<u64> {
     let stats = rustix::fs::statvfs(dir).ok()?;
     Some(stats.f_bavail.saturating_mul(stats.f_frsize))
 }
 
-/// The space that must stay free on a file system when copies are written to it.
+/// The space that must stay free on a file system when snapshots are written to it.
 #[derive(Debug, Clone)]
 pub struct DiskReserve {
     pub(crate) dir: PathBuf,
@@ -34,19 +34,19 @@ pub struct DiskReserve {
 }
 
 impl DiskReserve {
-    /// Returns the number of bytes that must stay free; 0: there is no limit.
+    /// Returns the number of bytes that must stay free; 0 means no limit.
     pub fn free_bytes_min(&self) -> u64 {
         self.free_bytes_min
     }
 
-    /// Returns true if this many bytes may be written. Asks the file system.
+    /// Returns true if this many bytes may be written. Queries the file system.
     pub fn has(&self, bytes: u64) -> bool {
         let free = free_bytes(&self.dir);
         self.free_bytes_min == 0 || free.is_none_or(|free| free >= self.free_bytes_min.saturating_add(bytes))
     }
 }
 
-/// Judges the disk. `busy` is the time for which the current writes and syncs have been running.
+/// Classifies the disk's health. `busy` is how long the current writes and syncs have been running.
 pub(crate) fn judge(free_bytes: Option<u64>, free_bytes_min: u64, busy: [Duration; 2]) -> DiskHealth {
     if busy.iter().any(|busy| *busy > SILENT_AFTER) {
         return DiskHealth::Silent;
@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_disk_is_well_short_of_room_or_silent() {
+    fn a_disk_is_healthy_low_on_space_or_unresponsive() {
         let now = Duration::ZERO;
         let long = Duration::from_secs(6);
         assert_eq!(judge(Some(100), 100, [now, now]), DiskHealth::Well);

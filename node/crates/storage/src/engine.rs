@@ -1,7 +1,7 @@
-//! The interface that the storage needs from its two engines. Only the modules below name the real ones.
+//! The interface that the store needs from its two engines. Only the submodules use the real engines directly.
 
 #[cfg(any(test, debug_assertions))]
-#[cfg_attr(not(debug_assertions), allow(unreachable_pub, reason = "only a simulation shows the disk"))]
+#[cfg_attr(not(debug_assertions), allow(unreachable_pub, reason = "only the simulation exports the disk"))]
 pub(crate) mod double;
 mod log;
 mod state;
@@ -73,13 +73,13 @@ pub(crate) trait StateEngine: Send + Sync + 'static {
     fn write(&self, changes: &mut dyn Iterator<Item = Change<'_>>) -> Result<(), EngineError>;
     /// Returns when everything written before is on disk.
     fn sync(&self) -> Result<(), EngineError>;
-    /// Returns the failure that one of the engine's own threads has met.
+    /// Returns the error, if one of the engine's background threads has failed.
     fn check(&self) -> Result<(), EngineError>;
 }
 
 pub(crate) type Visit<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>;
 
-/// Returns the kind of error if an engine failed because of the operating system, not because of the folder's contents.
+/// Returns the error kind if an engine failed because of the operating system, not because of the directory's contents.
 pub(crate) fn denied(error: &(dyn Error + 'static)) -> Option<ErrorKind> {
     let kind = state::io_kind(error).or_else(|| log::io_kind(error))?;
     let denied = [

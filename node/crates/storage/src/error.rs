@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use crate::ConfigError;
 
-/// Advice for a disk on which nothing can be written any more.
-const DISK_FULL: &str = "the disk is full, make room or move the folder to a larger disk, then start again";
+/// The remedy for a full disk.
+const DISK_FULL: &str = "the disk is full; free up space or move the data directory to a larger disk, then restart";
 
 /// Storage has failed and no longer guarantees its contents. Nothing can be retried: the process must exit, and the
 /// next start finds out what is on the disk.
@@ -32,64 +32,64 @@ impl Fatal {
 
     /// Returns what to do about the cause, if that is known.
     pub(crate) fn advice(&self) -> Option<&'static str> {
-        // The engines hide the operating system's error in their own, one of them in the text only.
+        // The engines wrap the operating system's error, and one of them keeps only its text.
         self.source.to_string().contains("No space left on device").then_some(DISK_FULL)
     }
 }
 
-/// The reason why a node folder was not opened. The folder is unchanged in all cases.
+/// The reason why a data directory could not be opened. The directory is unchanged in all cases.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// Invalid settings.
-    #[error("storage setting refused")]
+    #[error("invalid storage setting")]
     Config(#[from] ConfigError),
-    /// Another process uses the folder: stop it first.
-    #[error("{} is in use by another process: stop it first, two nodes cannot share a folder", .dir.display())]
+    /// Another process is using the directory and must be stopped first.
+    #[error("{} is in use by another process: stop it first; two nodes cannot share a data directory", .dir.display())]
     Locked {
-        /// The node folder.
+        /// The data directory.
         dir: PathBuf,
     },
-    /// A later release wrote the folder: start that release again.
+    /// A newer release wrote the directory; start that release again.
     #[error(
-        "{} has format {found} of release {release}, this release ({}) knows up to {known}: \
+        "{} has format {found} of release {release}, but this release ({}) supports up to format {known}: \
          start release {release} or a newer one",
         .dir.display(),
         env!("CARGO_PKG_VERSION")
     )]
     Newer {
-        /// The node folder.
+        /// The data directory.
         dir: PathBuf,
-        /// The format of the folder.
+        /// The format of the directory.
         found: u32,
         /// The release that wrote it.
         release: String,
         /// The newest format that this release reads.
         known: u32,
     },
-    /// The contents of the folder are damaged or incomplete.
+    /// The contents of the directory are corrupt or incomplete.
     #[error(
-        "{} is corrupt ({what}): set the folder aside, start the node with an empty one and `join`, then \
-         `banyan ctl node replace`; do not delete parts of it",
+        "{} is corrupt ({what}): move the directory aside, start the node with an empty one and `join`, then run \
+         `banyan ctl node replace`; do not delete parts of the directory",
         .dir.display()
     )]
     Corrupt {
-        /// The node folder.
+        /// The data directory.
         dir: PathBuf,
         /// The problem.
         what: String,
     },
-    /// The folder contains files that are not ours.
-    #[error("{} is not empty and is no node folder: choose another one", .dir.display())]
+    /// The directory contains files that do not belong to a node.
+    #[error("{} is not empty and is not a Banyan data directory: choose another directory", .dir.display())]
     Foreign {
-        /// The folder.
+        /// The directory.
         dir: PathBuf,
     },
-    /// The operating system refused: permissions, a full or read-only disk.
+    /// An operating system error, such as missing permissions or a full or read-only disk.
     #[error("cannot {action} {}", .path.display())]
     Io {
         /// The action that failed.
         action: &'static str,
-        /// The file or folder.
+        /// The file or directory.
         path: PathBuf,
         /// The error of the operating system.
         #[source]
@@ -115,7 +115,7 @@ pub enum SnapshotError {
         source: io::Error,
     },
     /// The file is not a complete snapshot of these ranges; the state is unchanged. Request the file again.
-    #[error("snapshot file {} refused: {reason}", .path.display())]
+    #[error("invalid snapshot file {}: {reason}", .path.display())]
     Malformed {
         /// The snapshot file.
         path: PathBuf,
@@ -123,7 +123,7 @@ pub enum SnapshotError {
         reason: String,
     },
     /// Keys changed faster than the copy could catch up, several times in a row. Try again later.
-    #[error("writes outran the snapshot {passes} times")]
+    #[error("the snapshot could not keep up with writes in {passes} attempts; retry later")]
     Overrun {
         /// Number of attempts.
         passes: u32,
@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_disk_is_named() {
+    fn a_full_disk_is_reported_with_advice() {
         let full = io::Error::from_raw_os_error(28);
         let fatal = Fatal::new("write the log", full);
         assert!(

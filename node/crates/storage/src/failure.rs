@@ -1,8 +1,8 @@
 //! The failure state of a store.
 //!
-//! After a failed write or sync the contents of the disk are unknown: the kernel may have dropped the pages, and a
-//! second fsync would then succeed although data is missing. The first failure is therefore final: every later call is
-//! refused, and the process is told to exit.
+//! After a failed write or sync, the contents of the disk are unknown: the kernel may have dropped the pages, and a
+//! second fsync would then succeed although data is missing. The first failure is therefore final: every later call
+//! fails, and the process is signaled to exit.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -29,14 +29,14 @@ impl FailureLatch {
         if !self.is_set() {
             return Ok(());
         }
-        Err(self.fatal.borrow().clone().unwrap_or_else(|| Fatal::new("go on", "trust has just ended")))
+        Err(self.fatal.borrow().clone().unwrap_or_else(|| Fatal::new("continue", "an earlier operation failed")))
     }
 
     pub(crate) fn is_set(&self) -> bool {
         self.is_set.load(Ordering::Acquire)
     }
 
-    /// Records a failure; the first reason stays.
+    /// Records a failure; the first reason is kept.
     pub(crate) fn record(&self, action: &'static str, source: EngineError) -> Fatal {
         let fatal = Fatal::new(action, source);
         let first = self.fatal.send_if_modified(|recorded| match recorded {
@@ -49,7 +49,7 @@ impl FailureLatch {
         self.is_set.store(true, Ordering::Release);
         if first {
             let advice = fatal.advice();
-            tracing::error!(action, error = %fatal.source, advice, "storage ended trust, the process must leave");
+            tracing::error!(action, error = %fatal.source, advice, "fatal storage error, the process must exit");
         }
         fatal
     }

@@ -1,8 +1,8 @@
-//! The number of a group.
+//! The id of a group.
 
 use std::fmt;
 
-/// The number of a Raft group. The log, the state and the links know a group by it.
+/// The id of a Raft group, which identifies it in the log, in the state and on the links.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GroupId(pub u64);
 

@@ -1,5 +1,5 @@
-//! The header of a node folder: its format and identity. It is a text file, so that an operator can read it if the
-//! folder does not open:
+//! The header of a data directory: its format and identity. The header is a text file, so that an operator can read it
+//! if the directory fails to open:
 //!
 //! ```text
 //! banyan node folder, format 1
@@ -9,14 +9,14 @@
 //! checksum 6287ff01
 //! ```
 //!
-//! The checksum is the crc32 of all lines before it; checksum and identity are hexadecimal. The first two lines have
-//! the same form in every future format, so that an older release can report what it has found. The second line is the
-//! release that wrote the header; folders from before the first release do not have it.
+//! The checksum is the CRC-32 of all lines before it; checksum and identity are hexadecimal. The first two lines keep
+//! their form in every future format, so that an older release can report what it has found. The second line is the
+//! release that wrote the header; directories from before the first release do not have it.
 //!
 //! The header is written first, marked as not ready. Then the engines are created and the identity is stored in both.
-//! Then the header is written again, marked as ready. A folder that was never ready has never acknowledged anything and
-//! is created anew. In a ready folder both engines must have the identity of the header; otherwise one of them has lost
-//! its data or comes from another folder.
+//! Then the header is rewritten, marked as ready. A directory that was never ready has never acknowledged anything, and
+//! is re-created. In a ready directory, both engines must have the header's identity; otherwise one of them has lost
+//! its data or comes from another directory.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{ErrorKind, Write};
@@ -28,8 +28,8 @@ use crate::OpenError;
 
 /// The format that this release writes, and the newest that it reads.
 ///
-/// Raising it locks out the previous release. A folder therefore keeps its format until its cluster uses a feature that
-/// needs the newer one (decision 38).
+/// Raising the format locks out the previous release. A directory therefore keeps its format until its cluster uses a
+/// feature that needs the newer one (decision 38).
 pub(crate) const FORMAT: u32 = 1;
 const RELEASE: &str = env!("CARGO_PKG_VERSION");
 
@@ -38,7 +38,7 @@ const SECOND_LINE: &str = "release ";
 const NAME: &str = "FORMAT";
 const LOCK: &str = "lock";
 
-/// Files that may be in a new folder: those of the file system itself, and our lock.
+/// Files that may exist in a new directory: the file system's own files, and the lock file.
 const IGNORED: [&str; 2] = ["lost+found", LOCK];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,13 +47,13 @@ pub(crate) struct Header {
     pub(crate) identity: u64,
 }
 
-/// Time for which others may still hold the lock of a process that has ended: a child that it has just started, or its
-/// own last threads.
+/// How long the lock may outlive the process that took it, held by a child that it had just spawned or by its last
+/// threads.
 const LOCK_WAIT: Duration = Duration::from_secs(1);
 
-/// Creates the folder if it is missing, and locks it for this process.
+/// Creates the directory if it is missing, and locks it for this process.
 pub(crate) fn lock(dir: &Path) -> Result<File, OpenError> {
-    make(dir).map_err(|source| io("make the folder", dir, source))?;
+    make(dir).map_err(|source| io("create the directory", dir, source))?;
     let path = dir.join(LOCK);
     let file = File::options().create(true).truncate(false).write(true).open(&path);
     let file = file.map_err(|source| io("open", &path, source))?;
@@ -68,7 +68,7 @@ pub(crate) fn lock(dir: &Path) -> Result<File, OpenError> {
     }
 }
 
-/// Creates a folder and its parents; their names are on disk when it returns.
+/// Creates a directory and its parents; their directory entries are on disk on return.
 fn make(dir: &Path) -> std::io::Result<()> {
     if dir.is_dir() {
         return Ok(());
@@ -87,7 +87,7 @@ pub(crate) fn sync_folder(dir: &Path) -> std::io::Result<()> {
 }
 
 impl Header {
-    /// Reads the header; `None` if the folder is new.
+    /// Reads the header; `None` if the directory is new.
     pub(crate) fn read(dir: &Path) -> Result<Option<Header>, OpenError> {
         let path = dir.join(NAME);
         match fs::read(&path) {
@@ -100,7 +100,7 @@ impl Header {
                     if ["log", "state"].contains(&name.as_ref()) {
                         return Err(corrupt(dir, &format!("the file {NAME} is missing")));
                     }
-                    // A draft of a header is left over from a first start that was interrupted.
+                    // A temporary header file is left over from an interrupted first start.
                     if !IGNORED.contains(&name.as_ref()) && name != format!("{NAME}.draft") {
                         return Err(OpenError::Foreign { dir: dir.to_owned() });
                     }
@@ -135,11 +135,11 @@ impl Header {
 
     fn decode(bytes: &[u8], dir: &Path) -> Result<Header, OpenError> {
         let wrong = |what: &str| corrupt(dir, &format!("the file {NAME} {what}"));
-        let text = std::str::from_utf8(bytes).map_err(|_| wrong("is not text"))?;
+        let text = std::str::from_utf8(bytes).map_err(|_| wrong("is not valid UTF-8"))?;
         // The format is read first, because the rest may have another form.
         let format = text.lines().next().and_then(|line| line.strip_prefix(FIRST_LINE));
         let format_number: u32 =
-            format.and_then(|format| format.parse().ok()).ok_or_else(|| wrong("names no format"))?;
+            format.and_then(|format| format.parse().ok()).ok_or_else(|| wrong("has no valid format line"))?;
         if format_number > FORMAT {
             let release = text.lines().nth(1).and_then(|line| line.strip_prefix(SECOND_LINE));
             let release = release.unwrap_or("unknown").to_owned();
@@ -156,13 +156,13 @@ impl Header {
                 Some(("ready", ready)) => header.ready = ready == "1",
                 Some(("identity", identity)) => {
                     header.identity =
-                        u64::from_str_radix(identity, 16).map_err(|_| wrong("names no identity"))?;
+                        u64::from_str_radix(identity, 16).map_err(|_| wrong("has an invalid identity"))?;
                 }
                 _ => {}
             }
         }
         let lines = text.find("checksum ").map_or(text, |at| &text[..at]);
-        if sealed(lines.to_owned()) == text { Ok(header) } else { Err(wrong("is not as it was written")) }
+        if sealed(lines.to_owned()) == text { Ok(header) } else { Err(wrong("has a checksum mismatch")) }
     }
 }
 
@@ -191,7 +191,7 @@ mod tests {
     ];
 
     #[test]
-    fn a_header_is_read_as_every_release_wrote_it() {
+    fn headers_from_all_releases_are_readable() {
         let header = Header { ready: true, identity: 0x0102_0304_0506_0708 };
         for golden in GOLDEN {
             assert_eq!(Header::decode(golden.as_bytes(), Path::new("x")).unwrap(), header);
@@ -205,13 +205,13 @@ mod tests {
     }
 
     #[test]
-    fn a_header_that_differs_is_newer_or_damaged() {
+    fn an_unexpected_header_is_reported_as_newer_or_corrupt() {
         let newer = "banyan node folder, format 2\nrelease 0.9.0\na line of a later release\n";
         let error = Header::decode(newer.as_bytes(), Path::new("x")).unwrap_err();
         assert_eq!(
             error.to_string(),
             format!(
-                "x has format 2 of release 0.9.0, this release ({RELEASE}) knows up to 1: start release 0.9.0 or a newer one"
+                "x has format 2 of release 0.9.0, but this release ({RELEASE}) supports up to format 1: start release 0.9.0 or a newer one"
             )
         );
         let golden = GOLDEN[1].as_bytes();
@@ -226,12 +226,12 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_is_new_ours_or_somebody_elses() {
+    fn a_directory_without_a_header_is_new_foreign_or_corrupt() {
         let dir = tempfile::tempdir().unwrap();
         for (file, verdict) in [
             ("lost+found", "new"),
             ("FORMAT.draft", "new"),
-            ("notes.txt", "is not empty and is no node folder"),
+            ("notes.txt", "is not empty and is not a Banyan data directory"),
             ("state", "FORMAT is missing"),
         ] {
             let path = dir.path().join(file);

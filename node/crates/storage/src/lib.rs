@@ -1,11 +1,11 @@
-//! The node's disk storage: one folder with the Raft logs of all groups and the state applied from them.
+//! The node's disk storage: one data directory with the Raft logs of all groups and the state applied from them.
 //!
 //! This crate follows three rules:
 //!
-//! 1. **Nothing is acknowledged before it is on disk.** One thread for each node collects the log writes of all groups,
+//! 1. **Nothing is acknowledged before it is on disk.** One thread per node collects the log writes of all groups,
 //!    writes them as one batch, syncs once, and then runs the callbacks in order of arrival ([`GroupLog`]).
-//! 2. **State is applied in memory and written later.** A [`Batch`] is visible at once and reaches the disk within
-//!    [`Config::write_behind`]. After a crash the state is slightly old, but it is always the state after a whole
+//! 2. **State is applied in memory and written later.** A [`Batch`] is visible immediately and reaches the disk within
+//!    [`Config::write_behind`]. After a crash the state is slightly stale, but it is always the state after a whole
 //!    batch: store the applied log id in the batch and replay the log from there ([`GroupState`]).
 //! 3. **The log may be purged only up to the durable state.** Call [`GroupState::make_durable`] before
 //!    [`GroupLog::purge`], which does not check it.

@@ -35,7 +35,7 @@ const READ_ATTEMPTS: u32 = 3;
 /// The first and last index of a log.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LogBounds {
-    /// The last purged entry: the log begins after it.
+    /// The last purged entry; the log starts after it.
     pub purged: Option<u64>,
     /// The last entry, or `purged` if there is none after it.
     pub last: Option<u64>,
@@ -77,7 +77,7 @@ impl GroupLog {
         GroupLog { shared, group }
     }
 
-    /// Returns the present bounds of the log, including writes that are not on disk yet.
+    /// Returns the current bounds of the log, including writes that are not on disk yet.
     pub fn bounds(&self) -> LogBounds {
         self.group.index.lock().bounds()
     }
@@ -87,8 +87,8 @@ impl GroupLog {
     /// once, when they are on disk or have failed, in the order of the appends of all groups. It runs on the log
     /// writer's thread and must not block.
     ///
-    /// Blocks while more than [`crate::Config::log_queue_bytes_max`] bytes wait for the disk. If the append is refused,
-    /// because of a gap or because storage has failed, `callback` is called before this returns.
+    /// Blocks while more than [`crate::Config::log_queue_bytes_max`] bytes wait for the disk. If the append is
+    /// rejected, because of a gap or because storage has failed, `callback` is called before this returns.
     pub fn append(
         &self,
         entries: Vec<(u64, Bytes)>,
@@ -140,7 +140,7 @@ impl GroupLog {
     ///
     /// Before the call, the state that includes these entries must be durable ([`crate::GroupState::make_durable`]).
     pub fn purge(&self, up_to: u64) {
-        // If this is refused, the entries stay, as after a crash.
+        // On failure the entries stay, as they would after a crash.
         let _ = self.queue(
             |log| {
                 let (freed, writes) = log.purge(up_to);
@@ -192,8 +192,8 @@ impl GroupLog {
     }
 
     /// Returns the existing entries of `from..to`, in order and without gaps: at most `bytes_max` bytes, but at least
-    /// the first one if it exists. The result may be shorter where memory and disk meet, and is empty if `from` is
-    /// purged. If nothing was ever purged, indices before the first entry are skipped.
+    /// the first entry if it exists. The result may be shorter at the boundary between disk and cache, and is empty if
+    /// `from` is purged. If nothing was ever purged, indices before the first entry are skipped.
     ///
     /// # Errors
     /// [`Fatal`].
@@ -209,7 +209,7 @@ impl GroupLog {
                 return Ok(lookup.recent);
             }
             // The disk is read without the lock, which would delay the group's appends. The entries may therefore be
-            // purged or truncated before they are read; the next look-up in memory shows it.
+            // purged or truncated before they are read; the next lookup in memory detects that.
             match self.shared.log_engine.read(self.group.id, lookup.from, lookup.disk_to, bytes_max) {
                 Ok(entries) => return Ok(self.extend(entries, &lookup, to, bytes_max)),
                 Err(_) if attempts < READ_ATTEMPTS => attempts += 1,
@@ -218,7 +218,7 @@ impl GroupLog {
         }
     }
 
-    /// Adds the entries from memory to those from the disk, if these reach up to them.
+    /// Appends the cached entries to the entries read from disk, if the two are contiguous.
     fn extend(
         &self,
         mut entries: Vec<(u64, Bytes)>,
@@ -256,7 +256,7 @@ impl GroupLog {
     ) -> Result<(), Fatal> {
         let (sender, receiver) = oneshot::channel();
         let callback: WriteCallback = Box::new(move |written| {
-            // The caller may have stopped waiting; the write is done all the same.
+            // The caller may have stopped waiting; the write happens anyway.
             let _ = sender.send(written);
         });
         self.queue(change, Some(callback))?;
@@ -280,11 +280,11 @@ impl GroupLog {
     }
 }
 
-/// Prefixes the keys of callers; our own keys begin with a slash, so the two cannot collide.
+/// Prefixes a caller's key. Internal keys start with a slash, so the two cannot collide.
 fn name(key: &str) -> String {
     ["m/", key].concat()
 }
 
 fn gone() -> Fatal {
-    Fatal::new("write the log", "the log writer has gone")
+    Fatal::new("write the log", "the log writer has exited")
 }

@@ -13,11 +13,11 @@ pub enum Bug {
     AcknowledgesBeforeFlush,
     /// A leader serves reads without checking that its lease is still valid.
     SkipsLeaseCheck,
-    /// The reply table is ignored: a repeated request is carried out again.
+    /// The reply table is ignored, so a retried request is executed again.
     DropsDedup,
     /// A deposed leader acknowledges entries that it could not commit.
     AcknowledgesWhenStale,
-    /// Now and then a replica keeps a key that an entry deletes.
+    /// A replica occasionally keeps a key that an entry deletes.
     Diverges,
 }
 
@@ -31,7 +31,7 @@ impl Bug {
         Bug::Diverges,
     ];
 
-    /// Returns its name in `BANYAN_PLANTED`.
+    /// Returns the bug's name in `BANYAN_PLANTED`.
     pub fn name(self) -> &'static str {
         match self {
             Bug::AcknowledgesBeforeFlush => "acknowledges-before-flush",
@@ -72,8 +72,8 @@ fn of_process() -> Option<Bug> {
     *OF_PROCESS.get_or_init(|| {
         let name = std::env::var("BANYAN_PLANTED").ok()?;
         let bug = Bug::ALL.into_iter().find(|bug| bug.name() == name);
-        let bug = bug.unwrap_or_else(|| panic!("BANYAN_PLANTED names no bug: {name}"));
-        tracing::warn!(bug = name, "this process has a bug on purpose");
+        let bug = bug.unwrap_or_else(|| panic!("BANYAN_PLANTED: unknown bug {name:?}"));
+        tracing::warn!(bug = name, "a deliberate bug is enabled in this process");
         Some(bug)
     })
 }

@@ -1,8 +1,8 @@
-//! Progress records by which the two engines vouch for each other.
+//! Progress records with which the two engines cross-check each other.
 //!
-//! Both engines take a damaged record near the end of their data for one that a power cut left unfinished, and continue
-//! before it. Acknowledged data would then be lost without an error. Each engine therefore records the progress of the
-//! other one, and a folder whose log or state is behind that record is refused.
+//! Both engines mistake a corrupt record near the end of their data for a write that a power cut left unfinished, and
+//! continue from before it. Acknowledged data would then be lost without an error. Each engine therefore records the
+//! progress of the other, and a data directory whose log or state is behind that record is rejected.
 //!
 //! The log counts its batches, the state its rounds. A round that wrote something records the number of the last batch
 //! on disk; a batch records the number of the last round on disk. Neither waits for the other, so the very last batch
@@ -58,15 +58,15 @@ impl EngineProgress {
         let (rounds, batches_recorded) = match state.get(KEY)? {
             None => (0, 0),
             Some(value) => {
-                let (rounds, batches) = value.split_at_checked(8).ok_or("a witness is too short")?;
+                let (rounds, batches) = value.split_at_checked(8).ok_or("the progress record is too short")?;
                 (number(rounds)?, number(batches)?)
             }
         };
         if batches < batches_recorded {
-            return Ok(Err(format!("the log ends with batch {batches}, and had {batches_recorded}")));
+            return Ok(Err(format!("the log ends at batch {batches}, expected {batches_recorded}")));
         }
         if rounds < rounds_recorded {
-            return Ok(Err(format!("the state ends with round {rounds}, and had {rounds_recorded}")));
+            return Ok(Err(format!("the state ends at round {rounds}, expected {rounds_recorded}")));
         }
         Ok(Ok(EngineProgress {
             node,
@@ -113,9 +113,9 @@ impl EngineProgress {
         self.written_aside.store(true, Ordering::Release);
     }
 
-    /// Returns the record of a round, which belongs into its last batch; pass the round to
-    /// [`EngineProgress::round_synced`] when it is on disk. `wrote`: the round has other changes. Only for the state
-    /// writer.
+    /// Returns the record of a round, which belongs in the round's last batch; pass the round to
+    /// [`EngineProgress::round_synced`] when it is on disk. `wrote` is true if the round has other changes. Only for
+    /// the state writer.
     pub(crate) fn of_round(&self, wrote: bool) -> (Bytes, Round) {
         let wrote = self.written_aside.swap(false, Ordering::AcqRel) || wrote;
         let round = Round {
@@ -149,5 +149,5 @@ pub(crate) struct Round {
 }
 
 fn number(bytes: &[u8]) -> Result<u64, EngineError> {
-    Ok(u64::from_be_bytes(bytes.try_into().map_err(|_| "a witness is no number")?))
+    Ok(u64::from_be_bytes(bytes.try_into().map_err(|_| "a progress counter is not 8 bytes long")?))
 }

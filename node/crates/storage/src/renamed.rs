@@ -1,4 +1,4 @@
-//! Names of release 0.1.0, each with its present one.
+//! Deprecated names from release 0.1.0, mapped to the current ones.
 
 #[doc(hidden)]
 #[deprecated(since = "0.2.0", note = "renamed to `DiskHealth`")]

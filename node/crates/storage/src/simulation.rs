@@ -1,5 +1,5 @@
-//! A store in memory for simulations. Its disk loses unsynced data in a power cut, and the work of its threads is done
-//! by [`StoreDriver`] when the simulation says so.
+//! An in-memory store for simulations. Its disk loses unsynced data in a power cut, and [`StoreDriver`] does the work
+//! of its threads when the simulation calls it.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -14,13 +14,13 @@ use crate::state;
 use crate::store::StoreContext;
 use crate::{Config, Fatal, OpenError, Store};
 
-/// Identity of every simulated folder.
+/// Identity of every simulated data directory.
 const IDENTITY: u64 = 1;
 
-/// Opens the data on `disk`, or creates a new store if there is none. `dir` is a real folder for snapshots that are
+/// Opens the data on `disk`, or creates a new store if there is none. `dir` is a real directory for snapshots that are
 /// being transferred.
 ///
-/// Nothing is written unless [`StoreDriver`] is told to; only [`crate::GroupState::make_durable`] writes by itself.
+/// Nothing is written until [`StoreDriver`] is called; only [`crate::GroupState::make_durable`] writes by itself.
 ///
 /// # Errors
 /// [`OpenError`].
@@ -52,7 +52,7 @@ impl StoreDriver {
         }
     }
 
-    /// Writes and syncs the present state.
+    /// Writes and syncs the current state.
     ///
     /// # Errors
     /// [`Fatal`].

@@ -35,13 +35,13 @@ const PASSES: u32 = 3;
 /// Keys that an import removes in one write.
 const CLEAR_KEYS: usize = 1_024;
 
-/// A copy that is ready to be written.
+/// A prepared snapshot, ready to be written.
 pub struct Export {
     state: GroupState,
     ranges: Vec<KeyRange>,
 }
 
-/// The size of a copy.
+/// The size of a snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ExportSize {
     /// Number of changes in the file; a key that changed during the copy occurs more than once.
@@ -55,9 +55,10 @@ impl Export {
         Export { state, ranges }
     }
 
-    /// Writes the copy to `file`, replacing it, while writes to the group continue; the copy is the state at the very
-    /// end. `at_end` gets a view of exactly that state: read the applied log id there. Blocks until the copy is
-    /// finished, and before that while other exports use all permits. The file is not synced.
+    /// Writes the snapshot to `file`, replacing it, while writes to the group continue. The snapshot reflects the state
+    /// at the end of the export. `at_end` gets a view of exactly that state, from which to read the applied log id.
+    /// Blocks until the export is finished, including the wait for a permit while other exports run. The file is not
+    /// synced.
     ///
     /// # Errors
     /// [`SnapshotError`]; the caller should remove the file then.
@@ -230,7 +231,7 @@ impl Throttle {
         Throttle { begin: Instant::now(), bytes_per_second }
     }
 
-    /// Waits until `bytes` may have been written since the beginning.
+    /// Waits until the rate limit allows `bytes` to have been written since the start.
     fn wait(&mut self, bytes: u64) {
         let due = Duration::from_secs_f64(bytes as f64 / self.bytes_per_second as f64);
         if let Some(early) = due.checked_sub(self.begin.elapsed()) {
@@ -302,7 +303,7 @@ pub(crate) fn import(
 /// Finishes imports that a crash interrupted. Must run before anything else reads or writes the state.
 pub(crate) fn resume(engine: &dyn StateEngine, dir: &Path) -> Result<(), EngineError> {
     for marker in Marker::find(dir)? {
-        tracing::info!(group = marker.group.0, "an interrupted snapshot is installed again");
+        tracing::info!(group = marker.group.0, "restarting an interrupted snapshot installation");
         finish(engine, dir, &marker)?;
     }
     Ok(())
@@ -321,7 +322,7 @@ fn check(file: &Path, ranges: &[KeyRange]) -> Result<(), SnapshotError> {
         let inside =
             |key: &[u8]| ranges.iter().any(|(from, to)| from.as_slice() <= key && key < to.as_slice());
         if block.iter().any(|record| !inside(&record.key)) {
-            return Err(reader.malformed("it holds keys of other ranges"));
+            return Err(reader.malformed("it contains keys outside the expected ranges"));
         }
     }
     Ok(())

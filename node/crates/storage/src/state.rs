@@ -73,7 +73,7 @@ impl GroupState {
         GroupState { shared, overlay }
     }
 
-    /// Makes the whole batch visible at once. It reaches the disk later ([`GroupState::make_durable`]).
+    /// Makes the whole batch visible atomically. It reaches the disk later ([`GroupState::make_durable`]).
     ///
     /// Blocks while a [`ReadView`] of this group exists, and while more than [`crate::Config::overlay_bytes_max`] bytes
     /// wait for the disk. Batches are never split, so the limit may be exceeded by one batch for each committing
@@ -85,8 +85,8 @@ impl GroupState {
         budget.changed(change);
     }
 
-    /// Returns a view of the present state. While it exists, nothing is committed to this group: keep it short, never
-    /// hold it across an await, and never take a second one of the same group in the same thread.
+    /// Returns a view of the current state. The view blocks commits to this group: keep it short-lived, never hold it
+    /// across an await, and never take a second view of the same group in the same thread.
     pub fn view(&self) -> ReadView<'_> {
         ReadView::new(&self.overlay, &*self.shared.state_engine, &self.shared.failure)
     }
@@ -126,7 +126,7 @@ impl GroupState {
         self.make_durable()
     }
 
-    /// Prepares a copy of `ranges`, which [`Export::write`] makes.
+    /// Prepares a snapshot of `ranges`, which [`Export::write`] writes.
     pub fn export(&self, ranges: Vec<KeyRange>) -> Export {
         Export::new(self.clone(), ranges)
     }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use banyan_metrics::Histogram;
 use parking_lot::Mutex;
 
-/// Counters since the folder was opened, and present sizes.
+/// Counters since the data directory was opened, and current sizes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Stats {
     /// Number of log syncs.
@@ -39,13 +39,13 @@ pub struct Stats {
     pub overlay_waits: u64,
     /// Bytes of the state's files.
     pub state_disk_bytes: u64,
-    /// Bytes of everything in the folder.
+    /// Total size of the data directory in bytes.
     pub disk_bytes: u64,
     /// Free bytes of the file system, if known.
     pub free_bytes: Option<u64>,
 }
 
-/// Histograms of the disk's latency and of batch sizes since the folder was opened.
+/// Histograms of disk latency and batch sizes since the data directory was opened.
 #[derive(Debug, Clone, Copy)]
 pub struct Histograms<'a> {
     /// Time for writing and syncing a batch of the log.
@@ -67,7 +67,7 @@ pub struct Timing {
     pub max: Duration,
 }
 
-/// The time since when a thread has been waiting for the disk, if it is waiting.
+/// The time at which a thread started waiting for the disk, if it is waiting.
 #[derive(Default)]
 pub(crate) struct WaitTimer(Mutex<Option<Instant>>);
 

@@ -1,11 +1,11 @@
-//! One node folder.
+//! A node's data directory.
 //!
 //! ```text
-//! lock         held by the process that works on the folder
+//! lock         held by the process that uses the directory
 //! FORMAT       format and identity, see `header.rs`
 //! log/         raft-engine: the logs of all groups, and the node's own values
 //! state/       sled: the applied state
-//! snapshots/   copies on their way to or from other nodes; nothing in it outlives a transfer
+//! snapshots/   snapshots in transfer to or from other nodes; nothing in it outlives a transfer
 //! ```
 
 use std::collections::BTreeMap;
@@ -37,20 +37,19 @@ use crate::{
 /// The group under which the node keeps its own values.
 const NODE: GroupId = GroupId(u64::MAX);
 
-/// Keys of the folder's identity in both engines. Keys of groups are lower than the one in the state.
+/// Keys of the directory's identity in both engines. In the state, all group keys sort before the identity key.
 const IDENTITY: &str = "identity";
 const IDENTITY_KEY: &[u8] = b"\xff/identity";
 
-/// Time in which the threads may write the remaining data; a disk that does not respond must not keep the process
-/// alive.
+/// Timeout for the threads to write the remaining data, so that an unresponsive disk cannot keep the process alive.
 const CLOSE_WITHIN: Duration = Duration::from_secs(15);
-/// Time in which they may notice that nothing is written any more.
+/// Timeout for the threads to exit after storage has failed.
 const LEAVE_WITHIN: Duration = Duration::from_secs(1);
-/// Interval between checks of a thread that is ending.
+/// Polling interval while waiting for a thread to exit.
 const LOOK: Duration = Duration::from_millis(2);
 
-/// One node folder, opened exclusively by this process; cheap to clone. The folder is released when the last handle is
-/// dropped, including [`GroupLog`] and [`GroupState`]; close it first.
+/// A node's data directory, opened exclusively by this process; cheap to clone. The directory is unlocked when the last
+/// handle is dropped, including [`GroupLog`] and [`GroupState`]; close the store first.
 #[derive(Clone)]
 pub struct Store {
     shared: Arc<StoreContext>,
@@ -77,18 +76,18 @@ pub(crate) struct StoreContext {
     _lock: Option<File>,
 }
 
-/// Ends the threads when the last [`Store`] is dropped.
+/// Stops the threads when the last [`Store`] is dropped.
 struct Threads {
     shared: Arc<StoreContext>,
     running: Mutex<Vec<JoinHandle<()>>>,
 }
 
 impl Store {
-    /// Opens the folder `dir`, or creates it. Finishes an import that a crash interrupted. Blocks; loading a large
-    /// folder takes seconds.
+    /// Opens the data directory `dir`, or creates it. Finishes an import that a crash interrupted. Blocks; loading a
+    /// large directory takes seconds.
     ///
     /// # Errors
-    /// [`OpenError`] gives the reason and the remedy; the folder is unchanged.
+    /// [`OpenError`] gives the reason and the remedy; the directory is unchanged.
     pub fn open(dir: &Path, config: Config) -> Result<Store, OpenError> {
         config.validate()?;
         let lock = header::lock(dir)?;
@@ -99,15 +98,15 @@ impl Store {
         let log_dir = dir.join("log");
         let state_dir = dir.join("state");
         for folder in [&log_dir, &state_dir] {
-            // The engines would create an empty folder and start from nothing.
+            // The engines would create an empty directory and start without data.
             if header.ready && !folder.is_dir() {
                 return Err(corrupt(dir, &format!("{} is missing", folder.display())));
             }
         }
         let log = RaftLog::open(&log_dir, &config);
-        let log = log.map_err(|error| refused(dir, &log_dir, "the log does not open", &*error))?;
+        let log = log.map_err(|error| refused(dir, &log_dir, "cannot open the log", &*error))?;
         let state = SledState::open(&state_dir, &config);
-        let state = state.map_err(|error| refused(dir, &state_dir, "the state does not open", &*error))?;
+        let state = state.map_err(|error| refused(dir, &state_dir, "cannot open the state", &*error))?;
         Store::start(dir, lock, header, Arc::new(log), Arc::new(state), config)
     }
 
@@ -156,12 +155,12 @@ impl Store {
         let node = logs.entry(NODE).or_insert_with(|| Arc::new(GroupIndex::empty(NODE)));
         let identity = Bytes::copy_from_slice(&header.identity.to_be_bytes());
         if header.ready {
-            let in_state = state_engine.get(IDENTITY_KEY).map_err(damaged("the state is not readable"))?;
+            let in_state = state_engine.get(IDENTITY_KEY).map_err(damaged("cannot read the state"))?;
             for (what, found) in [("log", node.value(IDENTITY)), ("state", in_state)] {
                 if found.as_ref() != Some(&identity) {
                     return Err(corrupt(
                         dir,
-                        &format!("the {what} is not the one that belongs to the header"),
+                        &format!("the identity of the {what} does not match the header"),
                     ));
                 }
             }
@@ -171,18 +170,18 @@ impl Store {
             state_engine
                 .write(&mut std::iter::once(change))
                 .and_then(|()| state_engine.sync())
-                .map_err(damaged("the state does not take a first write"))?;
+                .map_err(damaged("the first write to the state failed"))?;
         }
         let progress = EngineProgress::read(NODE, &*log_engine, &*state_engine);
-        let progress = progress.map_err(damaged("what log and state say of each other is not readable"))?;
+        let progress = progress.map_err(damaged("cannot read the progress records"))?;
         let progress = progress.map_err(|lost| corrupt(dir, &lost))?;
         if !writes.is_empty() {
-            log_engine.write(writes).map_err(damaged("the log does not take a first write"))?;
+            log_engine.write(writes).map_err(damaged("the first write to the log failed"))?;
         }
         let snapshot_dir = dir.join("snapshots");
-        fs::create_dir_all(&snapshot_dir).map_err(|source| io("make", &snapshot_dir, source))?;
+        fs::create_dir_all(&snapshot_dir).map_err(|source| io("create", &snapshot_dir, source))?;
         snapshot::resume(&*state_engine, &snapshot_dir)
-            .map_err(damaged("a snapshot that was being installed cannot be finished"))?;
+            .map_err(damaged("cannot finish an interrupted snapshot installation"))?;
 
         let failure = FailureLatch::new();
         Ok(Arc::new(StoreContext {
@@ -205,24 +204,24 @@ impl Store {
         }))
     }
 
-    /// Returns the identity of the folder: a random number that is created with it and never changes. A copy of the
-    /// folder has the same one.
+    /// Returns the identity of the data directory: a random number that is created with it and never changes. A copy of
+    /// the directory has the same identity.
     pub fn identity(&self) -> u64 {
         self.shared.identity
     }
 
-    /// Returns the folder for snapshot files. It is on the same file system as the state, so that a file can be
-    /// installed without copying it. Names that begin with `import-` are reserved.
+    /// Returns the directory for snapshot files. It is on the same file system as the state, so that a file can be
+    /// installed without copying it. Names that start with `import-` are reserved.
     pub fn snapshot_dir(&self) -> PathBuf {
         self.shared.snapshot_dir.clone()
     }
 
-    /// Returns a value of the node itself, from memory.
+    /// Returns a node-level metadata value, from memory.
     pub fn meta(&self, key: &str) -> Option<Bytes> {
         self.log(NODE).get_meta(key)
     }
 
-    /// Stores a value of the node itself, such as its id or its cluster. It is on disk when this returns; blocks for
+    /// Stores a node-level metadata value, such as the node's id or cluster. The value is on disk on return; blocks for
     /// one sync.
     ///
     /// # Errors
@@ -256,7 +255,7 @@ impl Store {
         GroupState::new(self.shared.clone(), overlay.clone())
     }
 
-    /// Returns counters and sizes. Reads the folder, so do not call it often.
+    /// Returns counters and sizes. Walks the data directory, so do not call it often.
     pub fn stats(&self) -> Stats {
         let StoreContext { log_queue, budget, dir, .. } = &*self.shared;
         let log = log_queue.counters();
@@ -295,28 +294,28 @@ impl Store {
         }
     }
 
-    /// Returns the health of the disk. Asks the file system. A failure of the state's engine while it tidied up
-    /// becomes [fatal](Store::fatal) here, because an idle node would learn of it only at its next write.
+    /// Returns the health of the disk. Queries the file system. A failure in the state engine's background maintenance
+    /// becomes [fatal](Store::fatal) here, because an idle node would otherwise detect it only at its next write.
     pub fn disk(&self) -> DiskHealth {
         let StoreContext { log_queue, budget, config, dir, state_engine, failure, .. } = &*self.shared;
         if let Err(error) = state_engine.check() {
-            failure.record("tidy up the state", error);
+            failure.record("maintain the state in the background", error);
         }
         let busy = [log_queue.counters().busy.elapsed(), budget.counters.busy.elapsed()];
         disk::judge(disk::free_bytes(dir), config.free_bytes_min, busy)
     }
 
-    /// Returns the space that copies of the state must leave free here.
+    /// Returns the disk space that snapshots must leave free.
     pub fn room(&self) -> DiskReserve {
         self.shared.room()
     }
 
-    /// Becomes `Some` when storage has failed, and stays so: exit the process then.
+    /// Returns a watch that permanently becomes `Some` when storage has failed. The process must then exit.
     pub fn fatal(&self) -> watch::Receiver<Option<Fatal>> {
         self.shared.failure.watch()
     }
 
-    /// Writes and syncs everything and ends the threads. Later calls fail. Blocks.
+    /// Writes and syncs everything and stops the threads. Later calls fail. Blocks.
     ///
     /// # Errors
     /// [`Fatal`] if something may be missing from the state; everything acknowledged is in the log.
@@ -325,19 +324,19 @@ impl Store {
         self.shared.failure.check()
     }
 
-    /// Closes the folder and discards its log and state with a single write: the next open creates them anew, with
-    /// another identity. Other files stay. Call it on the last handle. Blocks.
+    /// Closes the store and discards its log and state with a single write: the next open re-creates them with a new
+    /// identity. Other files are kept. Call on the last handle. Blocks.
     ///
     /// # Errors
     /// [`OpenError::Io`].
     pub fn discard(self) -> Result<(), OpenError> {
         self.threads.end();
-        // As if the folder had never been ready.
+        // Mark the directory as if it had never been ready.
         Header { ready: false, identity: self.shared.identity }.write(&self.shared.dir)
     }
 }
 
-/// Interprets an engine's error: the folder is corrupt, unless the operating system caused the error.
+/// Classifies an engine error: the directory is corrupt, unless the operating system caused the error.
 fn refused(
     dir: &Path,
     path: &Path,
@@ -350,7 +349,7 @@ fn refused(
     }
 }
 
-/// Creates a new folder, or recreates one that was never ready, up to the point where the engines are opened.
+/// Creates a new data directory, or re-creates one that was never ready, up to the point where the engines are opened.
 fn create(dir: &Path) -> Result<Header, OpenError> {
     let header = Header { ready: false, identity: rand::random() };
     header.write(dir)?;
@@ -359,7 +358,7 @@ fn create(dir: &Path) -> Result<Header, OpenError> {
         if path.exists() {
             fs::remove_dir_all(&path).map_err(|source| io("remove", &path, source))?;
         }
-        fs::create_dir(&path).map_err(|source| io("make", &path, source))?;
+        fs::create_dir(&path).map_err(|source| io("create", &path, source))?;
     }
     header::sync_folder(dir).map_err(|source| io("sync", dir, source))?;
     Ok(header)
@@ -431,7 +430,7 @@ impl StoreContext {
             }
             parking_lot::MutexGuard::unlocked(&mut closing, || {
                 if let Err(error) = self.log_engine.reclaim() {
-                    self.failure.record("give back log files", error);
+                    self.failure.record("reclaim log files", error);
                 }
             });
         }
@@ -460,7 +459,7 @@ impl Threads {
         let StoreContext { log_queue, budget, failure, progress, log_engine, state_engine, .. } =
             &*self.shared;
         let begin = Instant::now();
-        // The log writer ends first, so that the last round of the state records its last batch.
+        // The log writer exits first, so that the state's last round records the log's last batch.
         for (at, thread) in mem::take(&mut *self.running.lock()).into_iter().enumerate() {
             match at {
                 0 => log_queue.close(),
@@ -470,7 +469,7 @@ impl Threads {
             while !thread.is_finished() && thread.thread().id() != std::thread::current().id() {
                 let within = if failure.is_set() { LEAVE_WITHIN } else { CLOSE_WITHIN };
                 if begin.elapsed() > within {
-                    failure.record("close the folder", "the disk does not answer".into());
+                    failure.record("close the data directory", "the disk is unresponsive".into());
                     break;
                 }
                 std::thread::sleep(LOOK);

@@ -1,4 +1,4 @@
-//! Behaviour of the whole crate, with the real engines and with a double whose power can be cut.
+//! Behavior of the whole crate, with the real engines and with a test double that simulates power cuts.
 
 mod damage;
 mod folder;

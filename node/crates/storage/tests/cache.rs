@@ -11,7 +11,7 @@ const NEW: u64 = 2_000;
 const ROUNDS: u64 = (64 << 20) / (NEW * growth::INSTANCE as u64);
 
 #[test]
-fn what_is_written_once_leaves_the_cache() {
+fn data_that_is_written_once_is_evicted_from_the_cache() {
     let config = Config { state_cache_bytes: LIMIT, ..Config::default() };
     let taken = growth::growth(config, ROUNDS, NEW) >> 20;
     println!("{taken} MiB");

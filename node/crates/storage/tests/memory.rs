@@ -1,5 +1,5 @@
-//! The memory that the state takes for instances that were written in large rounds. Alone in its file, because it is
-//! that of the process.
+//! The memory that the state uses for instances that were written in large rounds. Alone in its file, because it
+//! measures the memory of the process.
 
 mod growth;
 
@@ -10,8 +10,8 @@ const ROUNDS: u64 = 40;
 const NEW: u64 = 1_000;
 
 #[test]
-fn instances_take_little_more_memory_than_their_octets() {
+fn instances_take_little_more_memory_than_their_size() {
     let ratio = growth::growth(Config::default(), ROUNDS, NEW) / (ROUNDS * NEW * growth::INSTANCE as u64);
-    println!("{ratio} times the octets");
-    assert!(ratio < 4, "{ratio} times the octets");
+    println!("{ratio} times the data size");
+    assert!(ratio < 4, "{ratio} times the data size");
 }

@@ -1,5 +1,6 @@
-//! The octets that the state writes for each create in containers that are full. The number hardly depends on the
-//! machine, so a change that makes writing dearer fails here. Alone in its file, because it counts for the process.
+//! The bytes that the state writes for each create in full containers. The number hardly depends on the machine, so a
+//! change that increases write amplification fails here. Alone in its file, because it counts the writes of the whole
+//! process.
 
 use std::fs;
 use std::time::Duration;
@@ -13,10 +14,10 @@ const CONTAINERS: u8 = 16;
 /// Instances that a container keeps, and new ones in each round of the writer.
 const KEPT: u64 = 100;
 const NEW: u64 = 4;
-/// Octets of an instance.
+/// Size of an instance in bytes.
 const INSTANCE: usize = 330;
 
-/// A tenth above the present number.
+/// 10 % above the measured value.
 const WRITTEN_MAX: u64 = 2_400;
 
 fn written() -> u64 {
@@ -26,8 +27,8 @@ fn written() -> u64 {
 }
 
 #[test]
-fn a_create_writes_no_more_octets_than_before() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+fn a_create_writes_no_more_bytes_than_before() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let config = Config { write_behind: Duration::from_secs(60), ..Config::default() };
     let store = Store::open(&folder.path().join("store"), config).expect("a store");
     let state = store.state(GroupId(1));
@@ -59,6 +60,6 @@ fn a_create_writes_no_more_octets_than_before() {
     let before = written();
     (full..full + rounds * NEW).step_by(4).for_each(&mut round);
     let each = (written() - before) / (rounds * NEW * u64::from(CONTAINERS));
-    println!("{each} octets for a create");
-    assert!(each <= WRITTEN_MAX, "{each} octets for a create, {WRITTEN_MAX} before");
+    println!("{each} bytes per create");
+    assert!(each <= WRITTEN_MAX, "{each} bytes per create, the limit is {WRITTEN_MAX}");
 }

@@ -1,8 +1,8 @@
 //! Both engines in memory, on a disk that loses unsynced data when its power is cut.
 //!
-//! The double takes the same liberties as the real engines: a write interrupted by the cut may survive or not; of the
-//! unsynced batches of the state any number may survive, in order; compacted entries may appear again. It also has the
-//! same requirements: an append must neither leave a gap nor begin before the first entry that was not compacted.
+//! The test double behaves like the real engines: a write interrupted by the power cut may or may not survive; any
+//! prefix of the unsynced state batches may survive; compacted entries may reappear. It also has the same requirements:
+//! an append must neither leave a gap nor start before the first entry that was not compacted.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -92,7 +92,7 @@ impl Inner {
     }
 
     fn result(&self) -> Result<(), EngineError> {
-        if self.dead { Err("the power went".into()) } else { Ok(()) }
+        if self.dead { Err("the power was cut".into()) } else { Ok(()) }
     }
 }
 
@@ -111,8 +111,8 @@ impl SimulatedDisk {
         })))
     }
 
-    /// Cuts the power of this disk for good: all calls through existing handles fail. Returns a disk with the surviving
-    /// data.
+    /// Cuts the power of this disk permanently, so that all calls through existing handles fail. Returns a disk with
+    /// the surviving data.
     #[cfg(debug_assertions)]
     pub fn cut(&self) -> SimulatedDisk {
         self.reboot();
@@ -172,7 +172,7 @@ impl SimulatedDisk {
         self.0.lock().calls
     }
 
-    /// Clears the disk, as if the folders of both engines were removed and created again.
+    /// Clears the disk, as if the directories of both engines were removed and re-created.
     pub(crate) fn wipe(&self) {
         let inner = &mut *self.0.lock();
         inner.logs.clear();
@@ -269,7 +269,7 @@ impl StateEngine for SimulatedDisk {
             if reverse {
                 to = Bound::Excluded(key);
             } else {
-                // The next possible key, so that the range never begins after its end.
+                // The next possible key, so that the range never starts after its end.
                 from = Bound::Included([key.as_slice(), &[0]].concat());
             }
         }

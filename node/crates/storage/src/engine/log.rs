@@ -1,8 +1,8 @@
-//! The log engine: raft-engine, which is made for the logs of many groups.
+//! The log engine: raft-engine, which is designed for the logs of many groups.
 //!
-//! It keeps the position of each entry in memory and writes the entries to one file after the other; `write` appends to
-//! the newest file and syncs it. The engine reads an entry's index from the entry itself: we store it in the first 8
-//! bytes.
+//! raft-engine keeps the position of each entry in memory and writes the entries to a sequence of files; `write`
+//! appends to the newest file and syncs it. The engine reads an entry's index from the entry itself, so the index is
+//! stored in the first 8 bytes.
 
 use std::error::Error;
 use std::fs::{self, File};
@@ -46,7 +46,7 @@ fn encode(index: u64, entry: &[u8]) -> BytesValue {
 
 fn decode(mut entry: BytesValue) -> Result<(u64, Bytes), EngineError> {
     if entry.value.len() < 8 {
-        return Err("a log entry is shorter than its index".into());
+        return Err("a log entry is too short to contain its index".into());
     }
     let index = Entry::index(&entry);
     Ok((index, Bytes::from(entry.take_value()).slice(8..)))
@@ -60,9 +60,9 @@ pub(super) fn io_kind(error: &(dyn Error + 'static)) -> Option<ErrorKind> {
     }
 }
 
-/// Refuses a newest file with a damaged header. raft-engine would take it for a file that a power cut left unfinished,
-/// and empty it. Such an unfinished file is empty or begins with zeros, because the first block of a file is written at
-/// once.
+/// Rejects a newest file with a corrupt header. raft-engine would mistake it for a file that a power cut left
+/// unfinished, and truncate it. A file that is really unfinished is empty or starts with zeros, because its first block
+/// is written atomically.
 fn check_heads(dir: &Path) -> Result<(), EngineError> {
     let mut newest: [Option<PathBuf>; 2] = [None, None];
     if !dir.exists() {
@@ -82,7 +82,7 @@ fn check_heads(dir: &Path) -> Result<(), EngineError> {
         let mut head = Vec::new();
         File::open(&path)?.take(FILE_HEAD.len() as u64).read_to_end(&mut head)?;
         if !FILE_HEAD.starts_with(&head) && head.iter().any(|byte| *byte != 0) {
-            return Err(format!("the head of {} is damaged", path.display()).into());
+            return Err(format!("the header of {} is corrupt", path.display()).into());
         }
     }
     Ok(())
@@ -95,7 +95,7 @@ impl RaftLog {
         let dir_text = dir.to_str().ok_or("the path is not valid UTF-8")?.to_owned();
         let config = Config {
             dir: dir_text,
-            // A torn last record was never acknowledged; any other mismatch is damage.
+            // A torn last record was never acknowledged; any other mismatch is corruption.
             recovery_mode: RecoveryMode::TolerateTailCorruption,
             recovery_threads: 2,
             batch_compression_threshold: ReadableSize(config.log_compression_bytes_min),
@@ -106,7 +106,7 @@ impl RaftLog {
             ..Config::default()
         };
         let engine = contain(|| Ok(Engine::open(config)?))?;
-        // The engine syncs the folder when it starts a new file, but not for the first.
+        // The engine syncs the directory when it starts a new file, except for the first file.
         for folder in [Some(dir), dir.parent()].into_iter().flatten() {
             File::open(folder)?.sync_all()?;
         }
@@ -177,12 +177,12 @@ impl LogEngine for RaftLog {
     }
 
     fn reclaim(&self) -> Result<(), EngineError> {
-        // The engine returns groups whose old entries hold back files, so that they can be compacted; after nine rounds
-        // it rewrites these entries by itself. The groups purge their logs at their own pace, so we rely on the latter:
-        // an idle group cannot hold a file forever.
+        // The engine returns the groups whose old entries pin files, so that the caller can compact them; after nine
+        // rounds it rewrites these entries itself. The groups purge their logs at their own pace, so this code relies
+        // on the rewrite, which keeps an idle group from pinning a file forever.
         let lagging_groups = contain(|| Ok(self.engine.purge_expired_files()?))?;
         if !lagging_groups.is_empty() {
-            tracing::debug!(groups = ?lagging_groups, "groups with old entries hold back log files");
+            tracing::debug!(groups = ?lagging_groups, "old entries of some groups prevent reclaiming log files");
         }
         Ok(())
     }

@@ -1,17 +1,17 @@
 //! The state engine: sled, with additions for surviving power cuts.
 //!
-//! - sled itself is corrected (decision 52): it syncs each write, passes on each failure of the disk, and cannot block
-//!   itself when its file shrinks. It also writes a leaf only once for a batch (decision 57).
+//! - sled itself is patched (decision 52): it syncs each write, propagates every disk error, and cannot deadlock when
+//!   its file shrinks. It also writes a leaf only once per batch (decision 57).
 //! - Anything larger than a quarter of a segment, such as a leaf of 16 values, becomes a file under `blobs/`, which
-//!   sled never syncs and hardly ever frees. Values are therefore cut into pieces of [`CHUNK_BYTES`]. If a blob is
-//!   created all the same (for hundreds of long keys in one inner page), it is synced before the page that refers to
-//!   it.
-//! - sled ignores damage silently, so [`segments::check`] runs first.
-//! - If it is killed while it writes a snapshot of its own, it does not open again: [`remove_unfinished_snapshots`].
+//!   sled never syncs and rarely frees. Values are therefore split into chunks of [`CHUNK_BYTES`]. If a blob is created
+//!   anyway (for hundreds of long keys in one inner page), it is synced before the page that refers to it.
+//! - sled silently ignores corruption, so [`segments::check`] runs first.
+//! - If sled is killed while it writes one of its own snapshots, it fails to reopen; see
+//!   [`remove_unfinished_snapshots`].
 //! - All readers wait while a batch is written, so each batch should contain the changes of one group only.
 //!
 //! Keys: `0 | key` holds `0 | value`, or `1 | chunks (u32)`; in the latter case `1 | key | number (u32)` hold the
-//! pieces. Numbers are big-endian.
+//! chunks. Numbers are big-endian.
 
 #[cfg(test)]
 mod batches;
@@ -34,7 +34,7 @@ use parking_lot::Mutex;
 
 use super::{Change, EngineError, StateEngine, Visit, contain};
 
-/// 17 pieces with their keys are well below the 128 KiB at which sled makes a blob of a leaf.
+/// 17 chunks with their keys are well below the 128 KiB at which sled stores a leaf as a blob.
 const CHUNK_BYTES: usize = 4 << 10;
 
 const HEAD: u8 = 0;
@@ -43,17 +43,17 @@ const CHUNK: u8 = 1;
 const WHOLE: u8 = 0;
 const CHUNKED: u8 = 1;
 
-/// Number of attempts to collect the pieces of a value that is replaced meanwhile.
+/// Number of attempts to read the chunks of a value that is being replaced concurrently.
 const READ_ATTEMPTS: u32 = 8;
 
-/// Time for which a handle of this process may still hold sled's lock after it was dropped.
+/// How long a dropped handle in this process may still hold sled's lock.
 const LOCK_WAIT: Duration = Duration::from_secs(5);
 
 pub(crate) struct SledState {
     db: sled::Db,
     blobs: PathBuf,
     blobs_synced: Mutex<HashSet<OsString>>,
-    /// True if any value is stored in pieces; otherwise there are no pieces to look for when a value is removed.
+    /// True if any value is chunked; otherwise removing a value needs no chunk lookup.
     has_chunks: AtomicBool,
 }
 
@@ -86,16 +86,16 @@ impl SledState {
                 let mut value = Vec::new();
                 for number in 0..chunk_count(count)? {
                     let chunk = self.db.get(chunk_key(key, number))?;
-                    value.extend_from_slice(&chunk.ok_or("a piece of a value is missing")?);
+                    value.extend_from_slice(&chunk.ok_or("a chunk of a value is missing")?);
                 }
                 Ok(value.into())
             }
-            _ => Err("a value begins with an unknown byte".into()),
+            _ => Err("a value has an unknown tag byte".into()),
         }
     }
 
     /// Returns the value of a row found by a scan; `None` if the row was deleted meanwhile. The writer may replace the
-    /// pieces while they are collected; the row itself shows if it did.
+    /// chunks while they are being read, so a failed read is retried from the row.
     fn scanned(&self, key: &[u8], head: &[u8]) -> Result<Option<Bytes>, EngineError> {
         let mut read = self.value(key, head);
         let mut attempts = 0;
@@ -150,7 +150,7 @@ pub(super) fn io_kind(error: &(dyn Error + 'static)) -> Option<ErrorKind> {
     }
 }
 
-/// Removes a snapshot that sled did not finish; sled would take it for the newest one and refuse it. Nothing depends on
+/// Removes a snapshot that sled did not finish, which sled would treat as the newest one and reject. Nothing depends on
 /// the file, because it is used only after it gets its final name.
 fn remove_unfinished_snapshots(dir: &Path) -> Result<(), EngineError> {
     let files = match fs::read_dir(dir) {
@@ -166,8 +166,8 @@ fn remove_unfinished_snapshots(dir: &Path) -> Result<(), EngineError> {
     Ok(())
 }
 
-/// Opens sled, and retries while the lock is held: sled's threads release it a moment after the last handle is dropped.
-/// Our own lock, one level up, prevents a second process from opening the folder.
+/// Opens sled, and retries while the lock is held, because sled's threads release it shortly after the last handle is
+/// dropped. The store's own lock, one level up, prevents a second process from opening the directory.
 fn open_patiently(config: &sled::Config) -> Result<sled::Db, EngineError> {
     let begin = Instant::now();
     loop {
@@ -191,7 +191,7 @@ fn chunk_key(key: &[u8], number: u32) -> Vec<u8> {
 }
 
 fn chunk_count(bytes: &[u8]) -> Result<u32, EngineError> {
-    Ok(u32::from_be_bytes(bytes.try_into().map_err(|_| "the number of pieces is not four bytes")?))
+    Ok(u32::from_be_bytes(bytes.try_into().map_err(|_| "the chunk count is not 4 bytes long")?))
 }
 
 impl StateEngine for SledState {
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_value_is_one_value_and_leaves_nothing_behind() {
+    fn a_large_value_is_read_whole_and_leaves_no_chunks_behind() {
         let dir = tempfile::tempdir().unwrap();
         let state = SledState::open(&dir.path().join("state"), &crate::Config::default()).unwrap();
         let large: Bytes = (0..300_000_u32).map(|number| number as u8).collect::<Vec<_>>().into();

@@ -8,10 +8,10 @@ use super::LogBounds;
 use crate::engine::{LogEngine, LogWrite};
 use crate::{Fatal, GroupId};
 
-/// Key of the last purged index, 8 bytes big-endian. It is stored in addition to the compaction, which may be forgotten
-/// after the next open.
+/// Key of the last purged index, 8 bytes big-endian. The index is stored in addition to the compaction, which the
+/// engine may forget when it is reopened.
 const PURGED: &str = "/purged";
-/// Key of the index after the last entry, 8 bytes big-endian, or [`NO_END`] if the log ends where the engine says.
+/// Key of the index after the last entry, 8 bytes big-endian, or [`NO_END`] if the log ends at the engine's last entry.
 /// raft-engine cannot truncate: entries disappear only when others overwrite them, and until then this value hides
 /// them.
 const END: &str = "/end";
@@ -24,7 +24,7 @@ const ENTRY_OVERHEAD: usize = 64;
 pub(super) struct Index {
     group: GroupId,
     purged: Option<u64>,
-    /// The first entry ever, which need not be 0. Once entries are purged, `purged` gives the beginning of the log.
+    /// The first entry ever, which need not be 0. Once entries are purged, `purged` determines the start of the log.
     first: Option<u64>,
     last: Option<u64>,
     /// Number of truncations.
@@ -34,7 +34,7 @@ pub(super) struct Index {
     /// The highest entry that the engine may contain, including hidden ones.
     high: Option<u64>,
     values: HashMap<String, Bytes>,
-    /// The last entries without a gap; they always include those that are not on disk yet.
+    /// The most recent entries, contiguous; always includes the entries that are not on disk yet.
     recent: VecDeque<Recent>,
     appends: u64,
 }
@@ -46,9 +46,9 @@ struct Recent {
     append: u64,
 }
 
-/// The result of a look-up in memory.
+/// The result of a lookup in memory.
 pub(super) struct LogLookup {
-    /// The beginning of the read: the first entry, if the log has never had an earlier one.
+    /// The start of the read, raised to the first entry if the log has never had an earlier one.
     pub(super) from: u64,
     /// Entries `from..disk_to` are on disk only.
     pub(super) disk_to: u64,
@@ -108,7 +108,7 @@ impl Index {
         if stop > start {
             if first > start {
                 return Err(format!(
-                    "group {group}: the log begins at {first}, it was purged up to {} only",
+                    "group {group}: the log starts at entry {first}, but was purged only up to entry {}",
                     start - 1
                 ));
             }
@@ -118,7 +118,7 @@ impl Index {
                 writes.push(LogWrite::Compact { group, first: start });
             }
         } else {
-            // The log is empty, but the engine shows old entries again, perhaps not from the first one on.
+            // The log is empty, but old entries have reappeared in the engine, possibly not starting at the first one.
             writes.push(LogWrite::Compact { group, first: last + 1 });
         }
         Ok((index, writes))
@@ -137,7 +137,7 @@ impl Index {
         let mut next = self.last.map(|last| last + 1);
         for (index, _) in &entries {
             if next.is_some_and(|next| next != *index) {
-                let reason = format!("entry {index} of group {} does not follow {next:?}", self.group);
+                let reason = format!("group {}: got entry {index}, expected {next:?}", self.group);
                 return Err(Fatal::new("append to the log", reason));
             }
             next = Some(index + 1);
@@ -167,7 +167,7 @@ impl Index {
     /// Removes the entries after `index`; returns the bytes freed in memory.
     pub(super) fn truncate_after(&mut self, index: Option<u64>) -> Result<(usize, Vec<LogWrite>), Fatal> {
         if index < self.purged {
-            let reason = format!("group {}: {index:?} is purged, up to {:?}", self.group, self.purged);
+            let reason = format!("group {}: cannot truncate after {index:?}, purged up to {:?}", self.group, self.purged);
             return Err(Fatal::new("truncate the log", reason));
         }
         if index >= self.last {
@@ -213,7 +213,7 @@ impl Index {
     /// Deletes everything; returns the bytes freed in memory. The next entry may have any index.
     pub(super) fn clean(&mut self) -> (usize, Vec<LogWrite>) {
         let freed = self.recent.iter().map(|recent| cost(&recent.entry)).sum();
-        // The counters continue, because appends and reads in progress compare them.
+        // The counters are preserved, because appends and reads in progress compare them.
         let truncations = self.truncations + 1;
         let appends = self.appends;
         *self = Index { truncations, appends, ..Index::empty(self.group) };
@@ -235,7 +235,7 @@ impl Index {
         }
         let start = self.recent.front().map_or(to, |recent| recent.index).min(to);
         if from < start {
-            // Entries on disk are read first; a later read finds out if there is room for more.
+            // Entries on disk are read first; a later lookup checks whether more entries fit.
             return Some(LogLookup {
                 from,
                 disk_to: start,

@@ -1,21 +1,22 @@
-//! A gauge for a shortage of cores: threads then wait for one each time they wake up.
+//! Detects CPU contention from the time that a thread waits in the run queue each time it wakes up.
 
 use std::fs;
 use std::time::{Duration, Instant};
 
-/// Interval of readings.
+/// Sampling interval.
 const READ_EVERY: Duration = Duration::from_millis(100);
-/// Average wait in nanoseconds above which cores are short. With free cores it is a few microseconds.
+/// Average wait in nanoseconds above which the CPU counts as contended. With idle cores, the wait is a few
+/// microseconds.
 const LONG_WAIT_NS: u64 = 50_000;
 
-/// The time for which a thread waited for a core, and how many times it got one, since it started.
+/// A thread's total wait for a core, and the number of times that it was scheduled, since it started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct CoreWaits {
     total_ns: u64,
     count: u64,
 }
 
-/// Gauge of a shortage of cores, by the waits of the calling thread.
+/// Measures CPU contention from the waits of the calling thread.
 pub(super) struct CoreGauge {
     read_at: Instant,
     last: Option<CoreWaits>,
@@ -28,7 +29,7 @@ impl CoreWaits {
         CoreWaits::parse(&fs::read_to_string("/proc/thread-self/schedstat").ok()?)
     }
 
-    /// Reads the time on a core, the time of waiting for one, both in nanoseconds, and the number of turns.
+    /// Parses the run time and the wait time, both in nanoseconds, and the number of time slices.
     fn parse(text: &str) -> Option<CoreWaits> {
         let mut numbers = text.split_ascii_whitespace().skip(1);
         Some(CoreWaits { total_ns: numbers.next()?.parse().ok()?, count: numbers.next()?.parse().ok()? })
@@ -46,7 +47,7 @@ impl CoreGauge {
         CoreGauge { read_at: Instant::now(), last: CoreWaits::now(), are_short: false }
     }
 
-    /// Returns true if cores were short between the last two readings.
+    /// Returns true if the CPU was contended between the last two samples.
     pub(super) fn are_short(&mut self) -> bool {
         if self.read_at.elapsed() >= READ_EVERY {
             let now = CoreWaits::now();
@@ -62,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn waits_are_long_from_a_limit_on() {
+    fn waits_above_the_threshold_count_as_long() {
         let waits = |text| CoreWaits::parse(text).expect("three numbers");
         let begin = waits("7000000 1000000 10\n");
         assert_eq!(begin, CoreWaits { total_ns: 1_000_000, count: 10 });
@@ -73,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn a_thread_that_has_run_for_a_month_is_still_judged() {
+    fn a_thread_that_has_run_for_a_month_is_still_measured_correctly() {
         let waits = |text| CoreWaits::parse(text).expect("three numbers");
         let begin = waits("7000000 600000000000000 6000000000\n");
         assert!(waits("9000000 600000001000000 6000000010\n").are_long_since(begin));

@@ -1,8 +1,8 @@
 //! The log writer: one thread for all groups of the node.
 //!
-//! It takes all waiting operations, writes them as one batch, syncs once, and then runs the callbacks in order of
-//! arrival. Under load operations collect during the previous sync. Only when the machine's cores are short does it wait
-//! for more of them, because larger batches take less processor time.
+//! The writer takes all waiting operations, writes them as one batch, syncs once, and then runs the callbacks in order
+//! of arrival. Under load, operations accumulate during the previous sync. The writer waits for more operations only
+//! under CPU contention, because larger batches use less CPU time.
 
 use std::collections::VecDeque;
 use std::mem;
@@ -27,11 +27,12 @@ use crate::stats::{TimingRecorder, WaitTimer};
 const BATCH_OPS: usize = 4_096;
 const BATCH_BYTES: usize = 16 << 20;
 
-/// Time to wait for more operations when cores are short, and size of the last batch above which others are under way.
+/// How long to wait for more operations under CPU contention, and the size of the last batch above which more are
+/// expected.
 const GATHER: Duration = Duration::from_millis(3);
 const GATHER_ABOVE: usize = 2;
 
-/// Cached bytes for each record of evictable entries. This limits the records of entries that left memory in other
+/// Cache bytes per record of evictable entries. This bounds the records of entries that have left the cache in other
 /// ways.
 const CACHE_BYTES_PER_RECORD: usize = 256;
 
@@ -109,8 +110,8 @@ impl Queue {
         }
     }
 
-    /// Waits until there is room; refuses if nothing will be written any more. Call it without holding a group's lock,
-    /// which the writer needs to make room.
+    /// Waits until the queue has capacity; fails if nothing more will be written. Call without holding a group's lock,
+    /// which the writer needs in order to free capacity.
     pub(super) fn admit(&self) -> Result<(), Fatal> {
         let mut state = self.state.lock();
         // A callback must not wait for the thread that it runs on.
@@ -146,7 +147,7 @@ impl Queue {
     pub(crate) fn record_rounds(&self) -> Result<(), Fatal> {
         let (sender, receiver) = std::sync::mpsc::sync_channel(1);
         let callback: WriteCallback = Box::new(move |written| {
-            // The caller waits for it below.
+            // The send cannot fail, because the caller waits below.
             let _ = sender.send(written);
         });
         let op = Op { writes: Vec::new(), bytes: 0, append: None, callback: Some(callback) };
@@ -161,7 +162,7 @@ impl Queue {
         self.room.notify_all();
     }
 
-    /// Refuses all waiting operations, because the writer is gone.
+    /// Fails all waiting operations, because the writer has exited.
     pub(crate) fn abandon(&self) {
         let mut state = self.state.lock();
         state.closed = true;
@@ -185,8 +186,8 @@ impl Queue {
         &self.counters
     }
 
-    /// Returns the next batch, or `None` if the queue is closed and empty. Once there is an operation, it waits for
-    /// `gather`.
+    /// Returns the next batch, or `None` if the queue is closed and empty. Once an operation has arrived, waits
+    /// `gather` for more.
     fn take(&self, gather: Duration) -> Option<Vec<Op>> {
         let mut state = self.state.lock();
         while state.ops.is_empty() {

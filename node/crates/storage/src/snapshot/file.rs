@@ -26,7 +26,7 @@ const DELETE: u8 = 2;
 
 /// Size at which a block is written.
 const BLOCK_BYTES: usize = 256 << 10;
-/// Longer blocks are not read: the length is damaged, or a value is larger than any should be.
+/// Longer blocks are rejected: either the length is corrupt, or a value is implausibly large.
 const BLOCK_BYTES_MAX: usize = 256 << 20;
 
 /// One change in a snapshot.
@@ -73,7 +73,7 @@ impl Writer {
         self.added()
     }
 
-    /// Returns the error for a copy that would take the space that the node needs.
+    /// Returns the error for a snapshot that would use up the node's disk reserve.
     pub(super) fn full(&self) -> SnapshotError {
         failed("write", &self.path, io::ErrorKind::StorageFull.into())
     }
@@ -129,12 +129,12 @@ impl Reader {
         let input = BufReader::with_capacity(64 << 10, file);
         let mut reader = Reader { path: path.to_owned(), input, records: 0 };
         if reader.take::<8>()? != *MAGIC {
-            return Err(reader.malformed("it is no snapshot"));
+            return Err(reader.malformed("wrong magic number"));
         }
         let version = u32::from_be_bytes(reader.take()?);
         if version != VERSION {
             return Err(reader.malformed(&format!(
-                "it has version {version}, this release knows up to {VERSION}: a newer one wrote it"
+                "version {version} is from a newer release; this release supports up to version {VERSION}"
             )));
         }
         Ok(reader)
@@ -147,12 +147,12 @@ impl Reader {
         if length == 0 {
             let count: [u8; 8] = self.take()?;
             if crc32fast::hash(&count) != checksum || u64::from_be_bytes(count) != self.records {
-                return Err(self.malformed("its end does not fit"));
+                return Err(self.malformed("the trailer does not match the contents"));
             }
             let mut rest = [0];
             return match self.input.read(&mut rest).map_err(|source| failed("read", &self.path, source))? {
                 0 => Ok(None),
-                _ => Err(self.malformed("something follows its end")),
+                _ => Err(self.malformed("unexpected data after the trailer")),
             };
         }
         if length > BLOCK_BYTES_MAX {
@@ -161,13 +161,13 @@ impl Reader {
         let mut block = vec![0; length];
         self.exact(&mut block)?;
         if crc32fast::hash(&block) != checksum {
-            return Err(self.malformed("a checksum is wrong"));
+            return Err(self.malformed("block checksum mismatch"));
         }
         let mut block = Bytes::from(block);
         let mut records = Vec::new();
         while !block.is_empty() {
             let record =
-                parse(&mut block).ok_or_else(|| self.malformed("a change does not fit its block"))?;
+                parse(&mut block).ok_or_else(|| self.malformed("a block contains a malformed change"))?;
             records.push(record);
         }
         self.records += records.len() as u64;
@@ -186,7 +186,7 @@ impl Reader {
 
     fn exact(&mut self, bytes: &mut [u8]) -> Result<(), SnapshotError> {
         self.input.read_exact(bytes).map_err(|source| match source.kind() {
-            io::ErrorKind::UnexpectedEof => self.malformed("it ends too early"),
+            io::ErrorKind::UnexpectedEof => self.malformed("unexpected end of file"),
             _ => failed("read", &self.path, source),
         })
     }
@@ -240,13 +240,13 @@ mod tests {
     }
 
     #[test]
-    fn a_file_of_a_newer_release_is_told_from_a_damaged_one() {
+    fn a_file_from_a_newer_release_is_distinguished_from_a_corrupt_one() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("newer.snapshot");
         std::fs::write(&path, [MAGIC.as_slice(), &(VERSION + 1).to_be_bytes()].concat()).unwrap();
         let refused = Reader::open(&path).err().unwrap().to_string();
         assert!(
-            refused.ends_with("it has version 2, this release knows up to 1: a newer one wrote it"),
+            refused.ends_with("version 2 is from a newer release; this release supports up to version 1"),
             "{refused}"
         );
     }

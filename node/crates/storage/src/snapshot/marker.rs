@@ -1,5 +1,5 @@
-//! The marker of an import in progress: written and synced before the first change, removed once the last one is on
-//! disk. If the marker exists when the folder is opened, the import starts again.
+//! The marker of an import in progress: written and synced before the first change, and removed once the last change is
+//! on disk. If the marker exists when the data directory is opened, the import restarts.
 //!
 //! ```text
 //! marker = magic (8) version (u32) group (u64) number of ranges (u32) range* crc32 of all before (u32)
@@ -62,7 +62,7 @@ impl Marker {
             match name.strip_prefix("import-").and_then(|rest| rest.split_once('.')) {
                 Some((_, "marker")) => {
                     markers.push(Marker::decode(fs::read(&path)?.into()).ok_or_else(|| {
-                        io::Error::new(io::ErrorKind::InvalidData, format!("{} is damaged", path.display()))
+                        io::Error::new(io::ErrorKind::InvalidData, format!("{} is corrupt", path.display()))
                     })?)
                 }
                 Some((_, "snapshot" | "draft")) => files.push(path),
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_marker_comes_back_whole_or_not_at_all() {
+    fn a_marker_round_trips_and_a_corrupt_one_is_rejected() {
         let marker =
             Marker { group: GroupId(7), ranges: vec![(b"a".to_vec(), b"b".to_vec()), (vec![], vec![1])] };
         let bytes = marker.encode();

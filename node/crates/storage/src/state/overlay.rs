@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn a_capture_notes_only_what_was_copied() {
+    fn a_capture_records_only_keys_that_were_already_copied() {
         let ranges = vec![(b"a".to_vec(), b"f".to_vec()), (b"m".to_vec(), b"p".to_vec())];
         let capture = Capture::new(ranges, 3);
         capture.note(b"a");
@@ -337,6 +337,6 @@ mod tests {
         capture.note(b"b");
         assert!(capture.overrun());
         let dirty: Vec<_> = capture.take_dirty().into_iter().collect();
-        assert!(dirty.is_empty(), "a copy that was overrun begins again: {dirty:?}");
+        assert!(dirty.is_empty(), "a copy that was overrun restarts: {dirty:?}");
     }
 }

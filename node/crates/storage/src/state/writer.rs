@@ -2,10 +2,10 @@
 //! applied.
 //!
 //! Groups with few changes share a batch, because each batch costs two syncs. Batches are small, because readers wait
-//! while the engine writes one, but the changes of a group are never split: its counters would be applied twice after a
-//! crash. Each round ends with a sync, even if none was requested: sled reuses the space of moved data as soon as the
-//! new location is *written*, and only a sync protects it from being lost by the file system. At one round a second this
-//! costs little.
+//! while the engine writes one, but the changes of a group are never split, or its counters would be applied twice
+//! after a crash. Each round ends with a sync, even if none was requested: sled reuses the space of moved data as soon
+//! as the new location is *written*, and only a sync keeps the file system from losing that data. At one round per
+//! second, this costs little.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -25,7 +25,8 @@ use crate::stats::{TimingRecorder, WaitTimer};
 /// Number of changes that several groups may write as one batch.
 const SHARED_CHANGES_MAX: usize = 512;
 
-/// Number of changes of one group that are written at once, because all readers wait for its batch.
+/// Number of pending changes in one group that triggers an immediate write, because all readers wait while its batch is
+/// written.
 const WAITING_CHANGES_MAX: usize = 4_096;
 
 /// The memory used by overlays, and the callers that wait for the disk.
@@ -78,7 +79,8 @@ impl Budget {
         }
     }
 
-    /// Waits for room. Does not wait if storage has failed or is closed, because then no room will become free.
+    /// Waits until the overlays are below their memory limit. Does not wait if storage has failed or is closed, because
+    /// no memory will be freed then.
     pub(crate) fn admit(&self) {
         let mut state = self.state.lock();
         let full =
@@ -145,7 +147,7 @@ impl Budget {
         self.work.notify_all();
     }
 
-    /// Releases all waiting callers, because the writer is gone.
+    /// Releases all waiting callers, because the writer has exited.
     pub(crate) fn abandon(&self) {
         self.state.lock().writer_gone = true;
         self.done.notify_all();

@@ -1,5 +1,5 @@
-//! Damages bytes of a closed folder. Acknowledged data must then be unchanged, or the folder must be refused, or
-//! reading it must fail.
+//! Corrupts bytes in a closed data directory. Acknowledged data must then be unchanged, or the directory must be
+//! rejected, or reading it must fail.
 
 use std::fs;
 use std::path::PathBuf;
@@ -28,7 +28,7 @@ fn vote(group: u64) -> Bytes {
     vec![group as u8; 24].into()
 }
 
-/// Creates a folder with some data, and closes it if `closes`.
+/// Creates a data directory with some data, and closes it if `closes`.
 fn folder(dir: &Path, closes: bool) -> Option<Store> {
     let store = Store::open(dir, small()).unwrap();
     for from in (0..ENTRIES).step_by(20) {
@@ -55,12 +55,12 @@ fn folder(dir: &Path, closes: bool) -> Option<Store> {
     Some(store)
 }
 
-/// Opens a folder and compares its data: `Ok` if everything is there or an error is reported, `Err` with the data that
-/// is silently missing.
+/// Opens a data directory and compares its data: `Ok` if everything is there or an error is reported, `Err` with the
+/// data that is silently missing.
 fn look(dir: &Path) -> Result<&'static str, String> {
     let store = match Store::open(dir, small()) {
         Ok(store) => store,
-        Err(_) => return Ok("refused"),
+        Err(_) => return Ok("rejected"),
     };
     for group in 1..=GROUPS {
         let log = store.log(GroupId(group));
@@ -73,14 +73,14 @@ fn look(dir: &Path) -> Result<&'static str, String> {
         let mut next = 0;
         while next < ENTRIES {
             let Ok(entries) = log.read(next, ENTRIES, 1 << 16) else {
-                return Ok("told at a read of the log");
+                return Ok("reported by a log read");
             };
             if entries.is_empty() {
                 return Err(format!("the log of group {group} has nothing at {next}"));
             }
             for (index, found) in entries {
                 if index != next || found != entry(group, index) {
-                    return Err(format!("entry {next} of group {group} is another one"));
+                    return Err(format!("entry {next} of group {group} differs"));
                 }
                 next += 1;
             }
@@ -96,7 +96,7 @@ fn look(dir: &Path) -> Result<&'static str, String> {
             },
         );
         if scanned.is_err() {
-            return Ok("told at a read of the state");
+            return Ok("reported by a state read");
         }
         let wanted: Vec<_> = (0..ENTRIES).map(|number| row(group, number)).collect();
         if seen != wanted {

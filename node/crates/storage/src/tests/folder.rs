@@ -1,4 +1,4 @@
-//! Folders that do not open, and the reported reasons.
+//! Data directories that fail to open, and the reported reasons.
 
 use std::fs;
 use std::path::PathBuf;
@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use super::*;
 use crate::Batch;
 
-/// Creates a folder with this many entries and rows of 100 bytes.
+/// Creates a data directory with this many entries and rows of 100 bytes.
 fn folder(dir: &Path, rows: u64) {
     let store = Store::open(dir, small()).unwrap();
     store.put_meta("node", Bytes::from_static(b"1")).unwrap();
@@ -45,7 +45,7 @@ fn largest(dir: &Path, ending: &str) -> PathBuf {
 }
 
 #[test]
-fn a_folder_comes_back_as_it_was() {
+fn a_reopened_directory_has_the_same_data() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("a/b/node");
     folder(&path, 250);
@@ -59,7 +59,7 @@ fn a_folder_comes_back_as_it_was() {
 }
 
 #[test]
-fn a_folder_that_is_discarded_begins_anew_and_keeps_what_is_not_the_stores() {
+fn a_discarded_directory_starts_empty_and_keeps_other_files() {
     let dir = tempfile::tempdir().unwrap();
     folder(dir.path(), 250);
     fs::write(dir.path().join("audit.jsonl"), "a line").unwrap();
@@ -74,7 +74,7 @@ fn a_folder_that_is_discarded_begins_anew_and_keeps_what_is_not_the_stores() {
 }
 
 #[test]
-fn a_folder_in_use_is_refused() {
+fn a_directory_in_use_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let store = Store::open(dir.path(), small()).unwrap();
     assert!(refusal(dir.path()).contains("in use by another process"));
@@ -86,7 +86,7 @@ fn a_folder_in_use_is_refused() {
 }
 
 #[test]
-fn a_folder_of_a_newer_release_is_refused_and_left_as_it_is() {
+fn a_directory_from_a_newer_release_is_rejected_and_left_unchanged() {
     let dir = tempfile::tempdir().unwrap();
     folder(dir.path(), 10);
     let file = dir.path().join("FORMAT");
@@ -101,7 +101,8 @@ fn a_folder_of_a_newer_release_is_refused_and_left_as_it_is() {
     assert_eq!(fs::read_to_string(&file).unwrap(), newer);
 }
 
-/// Damages a file with `damage`. The folder must be refused as corrupt twice, since the first attempt repairs nothing.
+/// Corrupts a file with `damage`. The directory must be rejected as corrupt twice, because the first attempt repairs
+/// nothing.
 fn check_damage(rows: u64, victim: &str, ending: &str, damage: impl Fn(&mut Vec<u8>)) {
     let dir = tempfile::tempdir().unwrap();
     folder(dir.path(), rows);
@@ -125,21 +126,21 @@ fn damage_head(bytes: &mut [u8]) {
 }
 
 #[test]
-fn a_damaged_head_of_the_log_is_refused() {
+fn a_corrupt_log_header_is_rejected() {
     for rows in [50, 20_000] {
         check_damage(rows, "log", ".raftlog", |bytes| damage_head(bytes));
     }
 }
 
 #[test]
-fn a_damaged_head_of_the_state_is_refused() {
+fn a_corrupt_state_header_is_rejected() {
     for rows in [50, 20_000] {
         check_damage(rows, "state", "db", |bytes| damage_head(bytes));
     }
 }
 
 #[test]
-fn an_engine_that_lost_everything_is_refused() {
+fn an_engine_that_lost_everything_is_rejected() {
     check_damage(50, "log", ".raftlog", Vec::clear);
     check_damage(50, "state", "db", Vec::clear);
     for part in ["log", "state"] {
@@ -153,7 +154,7 @@ fn an_engine_that_lost_everything_is_refused() {
 }
 
 #[test]
-fn a_first_start_that_was_interrupted_is_made_again() {
+fn an_interrupted_first_start_is_repeated() {
     let dir = tempfile::tempdir().unwrap();
     header::lock(dir.path()).unwrap();
     Header { ready: false, identity: 1 }.write(dir.path()).unwrap();
@@ -163,11 +164,11 @@ fn a_first_start_that_was_interrupted_is_made_again() {
 }
 
 #[test]
-fn a_setting_that_cannot_work_is_named() {
+fn the_error_names_an_invalid_setting() {
     let dir = tempfile::tempdir().unwrap();
     let config = Config { log_bytes_max: 1 << 20, ..small() };
     let Err(OpenError::Config(error)) = Store::open(dir.path(), config) else {
-        panic!("refused");
+        panic!("expected a configuration error");
     };
     assert_eq!(error.setting, "log_bytes_max");
 }

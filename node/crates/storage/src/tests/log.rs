@@ -14,7 +14,7 @@ enum Step {
     Append(Vec<usize>),
     /// Number of entries to remove at the end.
     Truncate(u64),
-    /// Number of entries to remove at the beginning; may exceed the number of entries.
+    /// Number of entries to remove at the start; may exceed the number of entries.
     Purge(u64),
     Vote(u8),
     Clean,
@@ -139,7 +139,7 @@ proptest! {
 }
 
 #[test]
-fn an_entry_that_is_larger_than_what_may_be_read_is_read_alone() {
+fn an_entry_larger_than_the_read_limit_is_read_alone() {
     let steps = vec![
         Step::Append(vec![0, 0, 200_000]),
         Step::Append(vec![0]),
@@ -149,7 +149,7 @@ fn an_entry_that_is_larger_than_what_may_be_read_is_read_alone() {
 }
 
 #[test]
-fn a_log_that_begins_late_is_read_from_where_it_begins() {
+fn a_log_that_starts_above_index_zero_is_read_from_its_first_entry() {
     let dir = tempfile::tempdir().unwrap();
     let config = Config { log_cache_bytes_max: 0, ..small() };
     let store = Store::open(&dir.path().join("node"), config.clone()).unwrap();
@@ -195,7 +195,7 @@ fn acknowledgements_come_in_the_order_of_the_calls_and_share_syncs() {
 }
 
 #[test]
-fn what_does_not_follow_is_refused_and_changes_nothing() {
+fn a_non_contiguous_append_is_rejected_and_changes_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let store = open_double(dir.path(), &SimulatedDisk::new(1), small()).unwrap();
     let log = store.log(GroupId(1));
@@ -208,11 +208,11 @@ fn what_does_not_follow_is_refused_and_changes_nothing() {
     assert!(block_on(log.truncate_after(None)).is_err(), "a purged end");
     assert_eq!(log.bounds(), LogBounds { purged: Some(1), last: Some(2) });
     append(&log, vec![(3, Bytes::new())]).unwrap();
-    assert!(store.fatal().borrow().is_none(), "a caller's mistake does not end trust");
+    assert!(store.fatal().borrow().is_none(), "a caller's mistake is not fatal for the store");
 }
 
 #[test]
-fn after_a_failed_sync_everything_is_refused_and_the_process_hears_it() {
+fn after_a_failed_sync_every_call_fails_and_the_process_is_notified() {
     let dir = tempfile::tempdir().unwrap();
     let disk = SimulatedDisk::new(1);
     let store = open_double(dir.path(), &disk, small()).unwrap();
@@ -233,7 +233,7 @@ fn after_a_failed_sync_everything_is_refused_and_the_process_hears_it() {
 }
 
 #[test]
-fn a_callback_that_panics_ends_trust_and_leaves_nobody_waiting() {
+fn a_panicking_callback_is_fatal_and_leaves_no_caller_waiting() {
     let dir = tempfile::tempdir().unwrap();
     let store = open_double(dir.path(), &SimulatedDisk::new(1), small()).unwrap();
     let log = store.log(GroupId(1));

@@ -1,5 +1,5 @@
-//! Cuts the power during any write or sync, again and again, with the double of the engines. Acknowledged data must
-//! survive, no log entry may be purged that the durable state does not include, and the folder must open.
+//! Repeatedly cuts the power during arbitrary writes and syncs, using the engines' test double. Acknowledged data must
+//! survive, no log entry may be purged that the durable state does not include, and the data directory must open.
 //!
 //! The cluster tests do the same with real files and a real file system.
 
@@ -122,7 +122,7 @@ impl Group {
         let state = self.read_state(store);
         assert!(
             self.states[self.durable..].contains(&state),
-            "the state is none that may be found: {state:?}"
+            "the state matches no allowed version: {state:?}"
         );
         assert!(
             found.purged <= Some(applied(&state)),
@@ -137,7 +137,7 @@ impl Group {
         self.durable = 0;
     }
 
-    /// Returns the present bounds of the log.
+    /// Returns the current bounds of the log.
     fn bounds(&self, store: &Store) -> (u64, u64) {
         let LogBounds { purged, last } = store.log(GroupId(self.id)).bounds();
         (purged.unwrap_or(0), last.unwrap_or(0))
@@ -174,7 +174,7 @@ impl Group {
                 let least = purged.max(applied(self.state()));
                 if least < last {
                     let after = rng.random_range(least..last);
-                    // Indices begin at 1; a log that was never purged can be emptied.
+                    // Indices start at 1; a log that was never purged can be emptied.
                     let after = (after > 0).then_some(after);
                     self.steps.push(Step::Truncate(after));
                     block_on(log.truncate_after(after))?;
@@ -272,7 +272,7 @@ fn rows_or_cut(view: &ReadView<'_>, (from, to): &KeyRange) -> Option<Rows> {
     scanned.ok().map(|()| rows)
 }
 
-/// Opens the folder; the power may be cut during this, too.
+/// Opens the data directory; the power may also be cut while it opens.
 fn open(dir: &Path, disk: &SimulatedDisk, rng: &mut StdRng) -> Store {
     let config =
         Config { write_behind: Duration::from_millis(1), export_bytes_per_second_max: 1 << 30, ..small() };
@@ -282,14 +282,14 @@ fn open(dir: &Path, disk: &SimulatedDisk, rng: &mut StdRng) -> Store {
         }
         match open_double(dir, disk, config.clone()) {
             Ok(store) => return store,
-            Err(error) => assert!(disk.is_dead(), "the folder does not open: {error}"),
+            Err(error) => assert!(disk.is_dead(), "cannot open the data directory: {error}"),
         }
         disk.reboot();
     }
 }
 
 #[test]
-fn no_cut_loses_what_was_acknowledged() {
+fn no_power_cut_loses_acknowledged_data() {
     let seed = std::env::var("BANYAN_SEED").map_or_else(|_| rand::random(), |seed| seed.parse().unwrap());
     eprintln!("BANYAN_SEED={seed}");
     let mut rng = StdRng::seed_from_u64(seed);
@@ -328,7 +328,7 @@ fn no_cut_loses_what_was_acknowledged() {
 }
 
 #[test]
-fn truncated_entries_that_come_back_in_part_do_not_keep_the_log_from_opening() {
+fn truncated_entries_that_partly_reappear_do_not_keep_the_log_from_opening() {
     for seed in 0..20 {
         let dir = tempfile::tempdir().unwrap();
         let disk = SimulatedDisk::new(seed);
@@ -355,5 +355,5 @@ fn an_idle_store_learns_of_a_failure_of_its_engine() {
     disk.cut();
     store.disk();
     let fatal = store.fatal().borrow().clone().unwrap();
-    assert!(fatal.to_string().contains("tidy up the state"), "{fatal}");
+    assert!(fatal.to_string().contains("maintain the state in the background"), "{fatal}");
 }

@@ -35,7 +35,7 @@ fn commit(state: &crate::GroupState, round: u64, keys: u64) {
 }
 
 #[test]
-fn a_copy_is_the_state_at_its_end_though_writes_went_on() {
+fn an_export_has_the_state_at_its_end_despite_concurrent_writes() {
     let dir = tempfile::tempdir().unwrap();
     let store = Store::open(&dir.path().join("node"), small()).unwrap();
     let state = store.state(GroupId(1));
@@ -79,7 +79,7 @@ fn a_copy_is_the_state_at_its_end_though_writes_went_on() {
 }
 
 #[test]
-fn a_file_that_is_not_whole_is_refused_and_changes_nothing() {
+fn an_invalid_snapshot_file_is_rejected_and_changes_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let store = open_double(dir.path(), &SimulatedDisk::new(1), small()).unwrap();
     let state = store.state(GroupId(1));
@@ -111,7 +111,7 @@ fn a_file_that_is_not_whole_is_refused_and_changes_nothing() {
 }
 
 #[test]
-fn a_copy_begins_again_when_the_state_is_replaced_under_it() {
+fn an_export_restarts_when_an_import_replaces_the_state() {
     let dir = tempfile::tempdir().unwrap();
     // The copy takes more than half a second.
     let config = Config { export_bytes_per_second_max: 1 << 20, ..small() };

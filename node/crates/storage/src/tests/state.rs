@@ -23,7 +23,7 @@ enum Step {
 }
 
 fn step() -> impl Strategy<Value = Step> {
-    // Few keys, so that steps affect the same ones; sometimes a value that is stored in pieces.
+    // Few keys, so that steps overlap; some values are large enough to be chunked.
     let length = prop_oneof![8 => 0..40_usize, 1 => 4_000..20_000_usize];
     let change = (0..24_u8, proptest::option::weighted(0.6, length));
     prop_oneof![
@@ -130,7 +130,7 @@ fn a_new_key_that_is_deleted_before_it_is_written_never_reaches_the_disk() {
     assert_eq!((stats.state_changes, stats.state_changes_saved, stats.overlay_bytes), (0, 1, 0));
 }
 
-/// Each of `groups` changes `keys` keys; then the state takes this many writes, and a sync.
+/// Changes `keys` keys in each of `groups` groups, and checks that persisting them takes `writes` writes and one sync.
 fn check_writes(groups: u64, keys: u32, writes: u64) {
     let dir = tempfile::tempdir().unwrap();
     let disk = SimulatedDisk::new(1);
@@ -163,7 +163,7 @@ fn groups_with_few_changes_are_written_together() {
 }
 
 #[test]
-fn many_changes_of_a_group_are_written_before_their_time() {
+fn many_changes_of_a_group_are_written_before_the_write_behind_delay() {
     let dir = tempfile::tempdir().unwrap();
     let config = Config { write_behind: Duration::from_secs(60), ..small() };
     let store = open_double(dir.path(), &SimulatedDisk::new(1), config).unwrap();
@@ -172,13 +172,13 @@ fn many_changes_of_a_group_are_written_before_their_time() {
     store.state(GroupId(1)).commit(batch);
     let begin = std::time::Instant::now();
     while store.stats().state_changes < 4_096 {
-        assert!(begin.elapsed() < Duration::from_secs(20), "they still wait");
+        assert!(begin.elapsed() < Duration::from_secs(20), "the changes are still not written");
         std::thread::sleep(Duration::from_millis(1));
     }
 }
 
 #[test]
-fn a_scan_goes_on_while_large_values_are_replaced_under_it() {
+fn a_scan_is_consistent_while_large_values_are_replaced() {
     let dir = tempfile::tempdir().unwrap();
     let store = Store::open(&dir.path().join("node"), small()).unwrap();
     let state = store.state(GroupId(1));
@@ -219,7 +219,7 @@ fn a_commit_waits_for_the_disk_when_too_much_is_in_memory() {
         let mut batch = Batch::default();
         batch.put(vec![number], vec![number; 100 << 10].into(), true);
         state.commit(batch);
-        assert!(store.stats().overlay_bytes < (1 << 20) + (101 << 10), "one batch may come on top");
+        assert!(store.stats().overlay_bytes < (1 << 20) + (101 << 10), "the limit may be exceeded by one batch");
     }
     state.make_durable().unwrap();
     assert_eq!(store.stats().overlay_bytes, 0);

@@ -50,7 +50,7 @@ fn batches_of_any_shape_leave_the_rows_that_they_wrote() {
                 let deletes = rng.random_range(0..3) == 0;
                 let step = rng.random_range(1..4_usize);
                 for number in (first..first + rng.random_range(1..400)).step_by(step) {
-                    // Keys of different lengths with a common beginning, as resources have.
+                    // Keys of different lengths with a common prefix, like resource keys.
                     let mut key =
                         [&container.to_be_bytes()[..], b"container/", &number.to_be_bytes()].concat();
                     key.extend(std::iter::repeat_n(b'x', number as usize % 30));

@@ -1,4 +1,4 @@
-//! Tests of the state's file on a file system of its own, which is slow and can lose its power.
+//! Tests of the state file on a dedicated file system, which is slow and can simulate a power cut.
 
 use std::collections::BTreeMap;
 use std::process::{Command, Stdio};
@@ -46,9 +46,9 @@ impl MountedImage {
         SledState::open(&self.dir.path().join(folder).join("state"), &crate::Config::default()).unwrap()
     }
 
-    /// Mounts a copy of the image as it is at one moment: with what has reached the disk.
+    /// Mounts a point-in-time copy of the image, which has only the data that reached the disk.
     fn cut_power(&self) {
-        // A copy that was made while something was written differs.
+        // A copy that was made during a write differs from the image.
         let copied = (0..100).any(|_| self.sh("cp image copy && cmp image copy").is_ok());
         assert!(copied, "the image cannot be copied, or is always being written");
         self.sh("mount -t ext4 -o loop copy cut").unwrap();
@@ -62,7 +62,7 @@ impl Drop for MountedImage {
     }
 }
 
-/// Writes to the same keys again and again, and to new ones, and remembers in which version each was written.
+/// Repeatedly overwrites the same keys, also writes new ones, and records the version in which each was written.
 struct Writer {
     rng: StdRng,
     version: u64,
@@ -122,11 +122,11 @@ fn a_power_cut_between_two_syncs_leaves_no_old_values() {
     }
 }
 
-/// A hang took ten to forty rounds to show.
+/// Enough rounds to have a chance of exposing a deadlock, which takes ten to forty rounds to appear.
 const ROUNDS: u32 = 15;
 
 #[test]
-fn many_writes_to_a_slow_disk_end() {
+fn many_writes_to_a_slow_disk_do_not_hang() {
     let Some(mounted) = MountedImage::new() else { return };
     let (state, mut writer, (end, ended)) = (mounted.open("now"), Writer::new(), channel());
     std::thread::spawn(move || {

@@ -1,16 +1,16 @@
-//! Checks for damage that sled silently ignores when it opens its file.
+//! Checks for corruption that sled silently ignores when it opens its file.
 //!
 //! The file is a sequence of segments, each with a header followed by messages. A number that increases over all
 //! segments (the LSN) gives the order in which they were written. sled opens the file by applying the messages since
 //! its last snapshot. It treats
 //!
-//! - a segment with a damaged header as unused,
-//! - a damaged message as the end of its segment.
+//! - a segment with a corrupt header as unused,
+//! - a corrupt message as the end of its segment.
 //!
 //! Their contents are then lost without an error. This module therefore checks the headers of all segments, and the
 //! messages of the segments that sled applies; sled itself checks the messages that it reads later. The newest segments
-//! may end in the middle of a message, because the power may have failed while they were written. The witness in the
-//! log shows that nothing is missing there.
+//! may end in the middle of a message, because the power may have failed while they were written. The progress record
+//! in the log proves that nothing is missing there.
 //!
 //! The layout is that of sled 0.34.7, whose version is pinned.
 
@@ -25,9 +25,9 @@ use crate::engine::EngineError;
 pub(super) const SEGMENT_BYTES: usize = 512 << 10;
 
 const HEAD_BYTES: usize = 20;
-/// No message begins closer to the end of a segment.
+/// No message starts closer than this to the end of a segment.
 const MESSAGE_HEAD_BYTES_MAX: usize = 32;
-/// Message kinds: the lowest number, the one that fills up a segment, and the highest.
+/// Message kinds: the lowest, the one that pads the rest of a segment, and the highest.
 const FIRST_KIND: u8 = 1;
 const CAP: u8 = 2;
 const LAST_KIND: u8 = 11;
@@ -46,7 +46,7 @@ struct Message {
     bytes: usize,
 }
 
-/// Refuses a file with a damaged segment. `dir` is sled's folder.
+/// Rejects a file with a corrupt segment. `dir` is sled's directory.
 pub(super) fn check(dir: &Path) -> Result<(), EngineError> {
     let file = match File::open(dir.join("db")) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
@@ -63,7 +63,7 @@ pub(super) fn check(dir: &Path) -> Result<(), EngineError> {
         // A power cut cannot leave a header that is neither valid nor empty: it is in the same block as the data
         // written directly after it, and unused segments are filled with zeros.
         if head != [0; HEAD_BYTES] {
-            heads.push(parse_head(at, &head).ok_or_else(|| format!("the segment at {at} is damaged"))?);
+            heads.push(parse_head(at, &head).ok_or_else(|| format!("the segment at offset {at} is corrupt"))?);
         }
     }
     let segment = SEGMENT_BYTES as i64;
@@ -74,7 +74,7 @@ pub(super) fn check(dir: &Path) -> Result<(), EngineError> {
             vec![0; SEGMENT_BYTES.min(usize::try_from(length - head.at).unwrap_or(SEGMENT_BYTES))];
         file.read_exact_at(&mut bytes, head.at)?;
         if let Some(damaged) = damaged_message(&bytes, u64::try_from(head.lsn / segment)?) {
-            return Err(format!("the message at {} is damaged", head.at + damaged as u64).into());
+            return Err(format!("the message at offset {} is corrupt", head.at + damaged as u64).into());
         }
     }
     Ok(())
@@ -104,7 +104,7 @@ fn snapshot_lsn(dir: &Path) -> Result<i64, EngineError> {
     Ok(newest)
 }
 
-/// Returns the position of the first damaged message in a segment.
+/// Returns the position of the first corrupt message in a segment.
 fn damaged_message(segment: &[u8], number: u64) -> Option<usize> {
     let mut at = HEAD_BYTES;
     while at + MESSAGE_HEAD_BYTES_MAX <= segment.len() {
@@ -124,7 +124,7 @@ fn holds_newer(bytes: &[u8], number: u64) -> bool {
         .any(|at| parse_message(&bytes[at..]).is_some_and(|message| message.segment > number))
 }
 
-/// Parses the message at the beginning of `bytes`, if it is complete.
+/// Parses the message at the start of `bytes`, if it is complete.
 fn parse_message(bytes: &[u8]) -> Option<Message> {
     let (checksum, rest) = bytes.split_first_chunk()?;
     let (&kind, mut rest) = rest.split_first()?;
