@@ -1,4 +1,4 @@
-//! SHA-256, in hexadecimal digits.
+//! SHA-256 digests as hexadecimal strings.
 
 use aws_lc_rs::digest::{Context, SHA256};
 use data_encoding::HEXLOWER;

@@ -1,13 +1,13 @@
-//! A backup: a file for each shard, one for the keys' group, and the manifest, in a folder or in an object store.
+//! The backup format: one file per shard, one for the key group, and a manifest, in a directory or an object store.
 //!
 //! ```text
-//! shard-1.snapshot ... shard-16.snapshot   state of a shard at one log entry, as a snapshot of `storage`
-//! keys.snapshot                            state of the keys' group; the secrets in it are encrypted
+//! shard-1.snapshot ... shard-16.snapshot   state of a shard at one log index, as a `storage` snapshot
+//! keys.snapshot                            state of the key group; its secrets are encrypted
 //! manifest.jsonl                           description of all files, with size and SHA-256; see `manifest`
 //! ```
 //!
-//! The manifest is written last, when every file is on disk, and appears atomically: a place without a manifest holds
-//! no backup. This crate does not interpret the files; copies are made and loaded elsewhere.
+//! The manifest is written last, when every file is on disk, and appears atomically: a location without a manifest
+//! holds no backup. This crate does not interpret the files; other crates create and load the snapshots.
 
 pub use renamed::*;
 

@@ -1,5 +1,5 @@
-//! The manifest: lines of JSON. The first describes the backup, then there is a line for each file, and the last has
-//! the SHA-256 of all lines before it.
+//! The manifest, in JSON Lines. The first line describes the backup, one line per file follows, and the last line has
+//! the SHA-256 of all preceding lines.
 //!
 //! ```text
 //! {"format":1,"cluster":"00f1...","release":"0.1.0","begun":"2026-11-27T06:00:00Z", ...}
@@ -7,15 +7,15 @@
 //! {"parts":17,"sha256":"..."}
 //! ```
 //!
-//! A release reads all formats up to its own and ignores keys that it does not know; the format number is incremented
-//! when ignoring a key would be wrong. Numbers that do not fit into a double are written as hexadecimal digits.
+//! A release reads all formats up to its own and ignores unknown keys; the format number is incremented when ignoring a
+//! key would be wrong. Numbers that do not fit into a double are written as hexadecimal strings.
 
 use crate::digest::sha256;
 use banyan_model::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// Name of the manifest's file.
+/// File name of the manifest.
 pub const MANIFEST: &str = "manifest.jsonl";
 /// The newest known format.
 pub(crate) const FORMAT: u32 = 1;
@@ -25,7 +25,7 @@ pub(crate) const FORMAT: u32 = 1;
 pub struct Manifest {
     /// Description of the backup.
     pub about: About,
-    /// Files: the shards in the order of their slots, then the keys' group.
+    /// The files: the shards in slot order, then the key group.
     pub parts: Vec<Part>,
 }
 
@@ -33,20 +33,20 @@ pub struct Manifest {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct About {
     pub(crate) format: u32,
-    /// The cluster's number.
+    /// The cluster ID.
     #[serde(with = "hexadecimal")]
     pub cluster: u64,
-    /// Release of the `banyan ctl` that made the backup.
+    /// Release of the `banyan ctl` that created the backup.
     pub release: String,
-    /// Start of the backup; everything acknowledged before that time is in it.
+    /// Start time. The backup contains every write that was acknowledged before this time.
     pub begun: String,
-    /// Time when its last file was written.
+    /// Time at which the last file was written.
     pub ended: String,
-    /// Settings with which the cluster was founded.
+    /// Settings with which the cluster was initialized.
     pub settings: Settings,
 }
 
-/// Settings of a cluster that a restored one keeps.
+/// Cluster settings that a restored cluster inherits.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[allow(missing_docs)]
 pub struct Settings {
@@ -60,9 +60,9 @@ pub struct Settings {
 /// One file: the state of one group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Part {
-    /// The group's number.
+    /// The Raft group ID.
     pub group: u64,
-    /// Slots of a shard; `None` for the keys' group.
+    /// The shard's slot range; `None` for the key group.
     #[serde(flatten)]
     pub slots: Option<Slots>,
     /// Term of the last entry that was applied to the state in the file.
@@ -77,7 +77,7 @@ pub struct Part {
     pub sha256: String,
 }
 
-/// Range of slots, both ends included.
+/// An inclusive range of slots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[allow(missing_docs)]
 pub struct Slots {
@@ -97,16 +97,16 @@ struct End {
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ManifestError {
     #[error(
-        "release {release} wrote it, it has format {format}, this release knows up to {FORMAT}: \
-         use release {release} or a newer one"
+        "written by release {release} in format {format}, but this release supports formats up to {FORMAT}; \
+         use release {release} or later"
     )]
     Newer { format: u32, release: String },
-    #[error("it is damaged: {0}")]
+    #[error("the manifest is corrupt: {0}")]
     Damaged(String),
 }
 
 impl About {
-    /// Describes a backup that is being made; `ended` is filled in at its end.
+    /// Describes a backup in progress; `ended` is set when the backup completes.
     pub fn new(cluster: u64, release: &str, begun: Timestamp, settings: Settings) -> About {
         About {
             format: FORMAT,
@@ -131,19 +131,19 @@ impl Manifest {
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Manifest, ManifestError> {
         let damaged = |why: &str| ManifestError::Damaged(why.to_owned());
-        // The format comes first, because a newer one may differ in everything else.
+        // Check the format first, because a newer format may differ in everything else.
         let first = bytes.split(|octet| *octet == b'\n').next().unwrap_or_default();
         if let Ok(Format { format, release }) = serde_json::from_slice(first)
             && format > FORMAT
         {
             return Err(ManifestError::Newer { format, release });
         }
-        let body = bytes.strip_suffix(b"\n").ok_or_else(|| damaged("it does not end with a line"))?;
+        let body = bytes.strip_suffix(b"\n").ok_or_else(|| damaged("no newline at the end"))?;
         let last = body.iter().rposition(|octet| *octet == b'\n').map_or(0, |at| at + 1);
         let (before, end) = body.split_at(last);
-        let end: End = serde_json::from_slice(end).map_err(|_| damaged("its last line is missing"))?;
+        let end: End = serde_json::from_slice(end).map_err(|_| damaged("the checksum line is missing"))?;
         if sha256(before) != end.sha256 {
-            return Err(damaged("its SHA-256 is not what its last line says"));
+            return Err(damaged("SHA-256 does not match the checksum line"));
         }
         let mut lines = before.split(|octet| *octet == b'\n').filter(|line| !line.is_empty());
         let unreadable = |error: serde_json::Error| ManifestError::Damaged(error.to_string());
@@ -151,12 +151,13 @@ impl Manifest {
         let parts: Vec<Part> =
             lines.map(serde_json::from_slice).collect::<Result<_, _>>().map_err(unreadable)?;
         if parts.len() != end.parts {
-            return Err(damaged("lines of files are missing"));
+            return Err(damaged("file entries are missing"));
         }
         Ok(Manifest { about, parts })
     }
 
-    /// Returns the contradictions in the manifest itself: slots that no shard owns, file names that lead outside.
+    /// Returns the inconsistencies within the manifest, such as slots without a shard or file names that escape the
+    /// directory.
     pub(crate) fn contradictions(&self) -> Vec<(String, String)> {
         let mut contradictions = Vec::new();
         let mut next = Some(0);
@@ -165,25 +166,25 @@ impl Manifest {
         for part in &self.parts {
             let mut wrong = |why: String| contradictions.push((part.file.clone(), why));
             if !is_plain(&part.file) {
-                wrong("is no plain file name".to_owned());
+                wrong("is not a plain file name".to_owned());
             }
             if !files.insert(&part.file) || !groups.insert(part.group) {
-                wrong(format!("stands there twice, or group {} does", part.group));
+                wrong(format!("the file or group {} is listed twice", part.group));
             }
             let Some(Slots { first_slot, last_slot }) = part.slots else { continue };
             if next != Some(first_slot) || last_slot < first_slot {
-                wrong(format!("its slots {first_slot:016x} to {last_slot:016x} do not follow those before"));
+                wrong(format!("slots {first_slot:016x} to {last_slot:016x} do not follow the previous range"));
             }
             next = last_slot.checked_add(1);
         }
         if let Some(next) = next {
-            contradictions.push((MANIFEST.to_owned(), format!("no file has the slots from {next:016x} on")));
+            contradictions.push((MANIFEST.to_owned(), format!("no file covers the slots from {next:016x}")));
         }
         contradictions
     }
 }
 
-/// True for a name of a file in the folder itself.
+/// Returns true if `name` is a plain file name that cannot escape the backup directory.
 fn is_plain(name: &str) -> bool {
     !name.is_empty()
         && name != MANIFEST
@@ -199,7 +200,7 @@ struct Format {
 
 fn line(text: &mut Vec<u8>, value: &impl Serialize) {
     serde_json::to_writer(&mut *text, value)
-        .expect("strings and numbers become JSON, and a vector takes them");
+        .expect("serializing strings and numbers to a Vec cannot fail");
     text.push(b'\n');
 }
 
@@ -256,7 +257,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_manifest_comes_back_whole_or_not_at_all() {
+    fn a_manifest_round_trips_and_any_corruption_is_detected() {
         let bytes = manifest().encode();
         assert_eq!(Manifest::decode(&bytes), Ok(manifest()));
         for cut in 0..bytes.len() {
@@ -268,12 +269,12 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn the_first_release_wrote_it_so() {
+    fn the_format_matches_the_first_release() {
         let text = String::from_utf8(manifest().encode()).expect("JSON");
         let expected = r#"{"format":1,"cluster":"000000000000feed","release":"0.1.0","begun":"2026-09-21T12:55:00Z","ended":"","settings":{"scl_id":"nscl","scl_base":"/m2m","authorities":["nscl.example.com:8080"],"replication_factor":3,"founded_at_ms":1790000000000}}"#;
-        // The time's format belongs to the model.
+        // The model crate defines the timestamp format.
         let without_time = |line: &str| {
-            let (head, rest) = line.split_once("\"begun\":\"").expect("it says when");
+            let (head, rest) = line.split_once("\"begun\":\"").expect("a start time");
             format!("{head}{}", rest.split_once('"').expect("quoted").1)
         };
         let mut lines = text.lines();
@@ -286,7 +287,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_newer_format_is_told_from_damage() {
+    fn a_newer_format_is_distinguished_from_corruption() {
         let mut newer = manifest();
         newer.about.format = FORMAT + 1;
         let expected = |format| Err(ManifestError::Newer { format, release: "0.1.0".to_owned() });
@@ -297,7 +298,7 @@ pub(crate) mod tests {
         assert!(matches!(Manifest::decode(b""), Err(ManifestError::Damaged(_))));
     }
 
-    /// Changes a valid manifest, and checks the contradictions found in it.
+    /// Modifies a valid manifest and checks which inconsistencies are reported.
     fn check(change: impl FnOnce(&mut Vec<Part>), expected: &[&str]) {
         let mut manifest = manifest();
         change(&mut manifest.parts);
@@ -312,17 +313,17 @@ pub(crate) mod tests {
     #[test]
     fn every_slot_has_one_file() {
         check(|_| {}, &[]);
-        check(|parts| drop(parts.remove(0)), &["shard-2.snapshot: its slots"]);
+        check(|parts| drop(parts.remove(0)), &["shard-2.snapshot: slots"]);
         check(
             |parts| drop(parts.remove(1)),
-            &["manifest.jsonl: no file has the slots from 8000000000000000"],
+            &["manifest.jsonl: no file covers the slots from 8000000000000000"],
         );
         check(|parts| drop(parts.remove(2)), &[]);
-        check(|parts| parts.swap(0, 1), &["do not follow", "do not follow", "no file has"]);
+        check(|parts| parts.swap(0, 1), &["do not follow", "do not follow", "no file covers"]);
         check(|parts| parts[1].file = parts[0].file.clone(), &["twice"]);
         check(|parts| parts[1].group = 1, &["group 1"]);
         for name in ["../x", "/etc/passwd", "", "..", "a/b", MANIFEST] {
-            check(|parts| parts[2].file = name.to_owned(), &["no plain file name"]);
+            check(|parts| parts[2].file = name.to_owned(), &["not a plain file name"]);
         }
     }
 }

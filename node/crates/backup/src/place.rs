@@ -1,10 +1,10 @@
-//! Place of a backup: a folder, or a prefix in a bucket of an S3-compatible store.
+//! The location of a backup: a directory, or a prefix in a bucket of an S3-compatible store.
 //!
-//! A place has files with plain names. Files appear atomically: in a folder the manifest by a rename, in a bucket every
-//! object when its upload is completed. Credentials, endpoint and region of a store come from the usual environment
-//! variables (`AWS_ACCESS_KEY_ID`, `AWS_ENDPOINT_URL`, ...), never from the address.
+//! A location holds files with plain names. In a directory, the manifest appears atomically through a rename; in a
+//! bucket, every object appears when its upload completes. The store's credentials, endpoint and region come from the
+//! usual environment variables (`AWS_ACCESS_KEY_ID`, `AWS_ENDPOINT_URL`, ...), never from the address.
 //!
-//! Invariants: the memory for a file does not grow with its size; only its owner can read a file in a folder.
+//! Invariants: memory use does not grow with the file size; files in a directory are readable only by their owner.
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
@@ -23,30 +23,30 @@ use std::{
     sync::Arc,
 };
 
-/// Prefix of addresses in an object store.
+/// URL scheme of object store addresses.
 const SCHEME: &str = "s3://";
 const READ_BYTES: usize = 256 << 10;
-/// Minimum size of an upload's part; S3 requires at least 5 MiB.
+/// Minimum part size of a multipart upload; S3 requires at least 5 MiB.
 const PART_BYTES_MIN: u64 = 8 << 20;
-/// Limit of parts for one upload; S3 accepts 10,000.
+/// Maximum number of parts per upload; S3 accepts 10,000.
 const PARTS_MAX: u64 = 9_000;
-/// Size of the range that one request reads, and number of attempts for it; the library pauses between them.
+/// Size of one range request, and the number of attempts for it; the library backs off between attempts.
 const RANGE_BYTES: u64 = 8 << 20;
 const RANGE_TRIES: u32 = 5;
-/// Default time limits for a whole request and for a pause in its data, unless the environment sets them: stores
-/// assemble the parts of a large upload for minutes.
+/// Default request and read timeouts, unless the environment sets them. Stores can take minutes to assemble the parts
+/// of a large upload.
 const PATIENCE: [(&str, ClientConfigKey, &str); 2] = [
     ("AWS_TIMEOUT", ClientConfigKey::Timeout, "10 minutes"),
     ("AWS_READ_TIMEOUT", ClientConfigKey::ReadTimeout, "2 minutes"),
 ];
-/// Number of parts that are uploaded at once.
+/// Number of parts that are uploaded concurrently.
 const PARTS_IN_FLIGHT: usize = 3;
 
 pub(crate) type Cause = Box<dyn Error + Send + Sync>;
 
-/// An address that cannot hold a backup.
+/// An address that is not a valid backup location.
 #[derive(Debug, thiserror::Error)]
-#[error("{address} is no place for a backup")]
+#[error("{address} is not a valid backup location")]
 pub struct PlaceError {
     /// The address.
     pub address: String,
@@ -55,16 +55,16 @@ pub struct PlaceError {
     source: Cause,
 }
 
-/// Place of a backup.
+/// The location of a backup.
 #[derive(Clone, Debug)]
 pub enum Place {
-    /// A folder on this machine.
+    /// A local directory.
     Folder(PathBuf),
     /// A prefix in an object store.
     Bucket(Bucket),
 }
 
-/// A prefix of a bucket.
+/// A prefix in a bucket.
 #[derive(Clone)]
 pub struct Bucket {
     store: Arc<AmazonS3>,
@@ -88,7 +88,7 @@ impl fmt::Display for Place {
 }
 
 impl Place {
-    /// Parses a folder's path or `s3://bucket/prefix`. Does not access it.
+    /// Parses a directory path or `s3://bucket/prefix`, without accessing the location.
     ///
     /// # Errors
     /// [`PlaceError`] for an invalid address, or invalid environment variables for the store.
@@ -111,12 +111,12 @@ impl Place {
         Ok(Place::Bucket(Bucket { store: Arc::new(store), prefix, address }))
     }
 
-    /// Returns the name of a file for messages.
+    /// Returns the full name of a file, for messages.
     pub(crate) fn name(&self, file: &str) -> String {
         format!("{self}/{file}")
     }
 
-    /// Creates the folder, if it is missing.
+    /// Creates the directory if it is missing.
     pub(crate) fn prepare(&self) -> Result<(), Cause> {
         match self {
             Place::Folder(folder) => Ok(fs::create_dir_all(folder)?),
@@ -141,7 +141,7 @@ impl Place {
         }
     }
 
-    /// Returns the octets of a file, in order. The end of the stream means that the file was read completely.
+    /// Streams the content of a file. The stream ends only after the whole file has been read.
     pub(crate) async fn read(
         &self,
         file: &str,
@@ -167,7 +167,7 @@ impl Place {
         })
     }
 
-    /// Opens a file for `bytes` octets, and replaces it if it exists.
+    /// Opens a file for writing `bytes` bytes, replacing any existing file.
     pub(crate) async fn write(&self, file: &str, bytes: u64) -> Result<Sink, Cause> {
         Ok(match self {
             Place::Folder(folder) => Sink::File(create_private(&folder.join(file))?),
@@ -188,7 +188,7 @@ impl Place {
                 let mut file = create_private(&draft)?;
                 file.write_all(&bytes)?;
                 file.sync_all()?;
-                // Sync the folder first, so that the other files exist when the manifest appears.
+                // Sync the directory first, so that the other files exist when the manifest appears.
                 File::open(folder)?.sync_all()?;
                 fs::rename(&draft, &path)?;
                 File::open(folder)?.sync_all()?;
@@ -202,8 +202,8 @@ impl Place {
 }
 
 impl Bucket {
-    /// Reads an object by one request for each range: every range gets the full time limit of a slow store, and an
-    /// interrupted request costs no more than one range.
+    /// Reads an object with one request per range, so that each range gets the full timeout on a slow store and an
+    /// interrupted request loses at most one range.
     async fn ranges(
         &self,
         path: object_store::path::Path,
@@ -224,7 +224,7 @@ impl Bucket {
 async fn range(store: &AmazonS3, of: &ObjectMeta, range: Range<u64>) -> Result<Bytes, Cause> {
     let options = || GetOptions {
         range: Some(range.clone().into()),
-        // Only from the same version of the object.
+        // All ranges must come from the same version of the object.
         if_match: of.e_tag.clone(),
         ..GetOptions::default()
     };
@@ -233,7 +233,7 @@ async fn range(store: &AmazonS3, of: &ObjectMeta, range: Range<u64>) -> Result<B
         let response = async { store.get_opts(&of.location, options()).await?.bytes().await };
         match response.await {
             Err(error) if tries < RANGE_TRIES && !is_final(&error) => {
-                tracing::debug!(%error, ?range, tries, "a range of a backup is read again");
+                tracing::debug!(%error, ?range, tries, "retrying a range request for a backup file");
                 tries += 1;
             }
             result => return Ok(result?),
@@ -241,7 +241,7 @@ async fn range(store: &AmazonS3, of: &ObjectMeta, range: Range<u64>) -> Result<B
     }
 }
 
-/// True if a retry would have the same result.
+/// Returns true if a retry would fail in the same way.
 fn is_final(error: &object_store::Error) -> bool {
     use object_store::Error::{NotFound, PermissionDenied, Precondition, Unauthenticated};
     matches!(error, NotFound { .. } | Precondition { .. } | PermissionDenied { .. } | Unauthenticated { .. })
@@ -266,7 +266,7 @@ impl Sink {
         Ok(())
     }
 
-    /// Completes the file; when this returns, it exists.
+    /// Completes the file, which is durable once this returns.
     pub(crate) async fn finish(self) -> Result<(), Cause> {
         match self {
             Sink::File(file) => file.sync_all()?,
@@ -275,12 +275,12 @@ impl Sink {
         Ok(())
     }
 
-    /// Deletes the uploaded parts of an unfinished object, which would stay invisible and cost money.
+    /// Aborts an unfinished upload, whose parts would otherwise remain invisible in the store and cost money.
     pub(crate) async fn give_up(self) {
         if let Sink::Upload(upload) = self
             && let Err(error) = upload.abort().await
         {
-            tracing::warn!(%error, "parts of a broken upload are left in the store");
+            tracing::warn!(%error, "failed to abort an upload; its parts remain in the object store");
         }
     }
 }
@@ -299,7 +299,7 @@ mod tests {
         net::{TcpListener, TcpStream},
     };
 
-    /// Answers HEAD and range requests for one object, and breaks off in the middle of its third answer.
+    /// Serves HEAD and range requests for one object, and truncates the third range response.
     async fn answer(mut stream: TcpStream, object: &[u8], ranges: &AtomicUsize) -> io::Result<()> {
         let mut heard = Vec::new();
         while !heard.ends_with(b"\r\n\r\n") {
@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_large_object_is_read_range_by_range_and_a_broken_one_again() {
+    async fn a_large_object_is_read_in_ranges_and_an_interrupted_range_is_retried() {
         let object: Arc<Vec<u8>> = Arc::new((0..3 * RANGE_BYTES + 5).map(|at| (at % 251) as u8).collect());
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let endpoint = format!("http://{}", listener.local_addr().expect("bound"));
@@ -359,7 +359,7 @@ mod tests {
         while let Some(piece) = pieces.next().await {
             read.extend_from_slice(&piece.expect("a range"));
         }
-        assert!(read == *object, "{} octets of {}", read.len(), object.len());
+        assert!(read == *object, "{} bytes of {}", read.len(), object.len());
         assert!(ranges.load(Ordering::Relaxed) >= 5, "four ranges, and one of them again");
     }
 }

@@ -13,9 +13,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Limit for a manifest, far above that of the largest possible cluster.
+/// Maximum manifest size, far above that of the largest possible cluster.
 const MANIFEST_BYTES_MAX: usize = 64 << 20;
-/// Temporary name for a file from an object store, until it is loaded.
+/// Temporary name of a file downloaded from an object store, until it is loaded.
 const FETCHED: &str = "fetched.part";
 
 /// A backup whose manifest was read. [`Backup::faults`] checks its files.
@@ -30,13 +30,13 @@ pub struct Backup {
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// There is no manifest.
-    #[error("{place} holds no {MANIFEST}: it is no backup, or one that was interrupted; take another one")]
+    #[error("{place} has no {MANIFEST}, so it is not a backup or the backup was interrupted; use another backup")]
     None {
-        /// The place.
+        /// The backup location.
         place: String,
     },
     /// The manifest cannot be read.
-    #[error("{file} cannot be read")]
+    #[error("failed to read {file}")]
     Read {
         /// The file.
         file: String,
@@ -45,7 +45,7 @@ pub enum OpenError {
         source: Cause,
     },
     /// The manifest is invalid.
-    #[error("{file} cannot be used: {why}")]
+    #[error("cannot use {file}: {why}")]
     Unreadable {
         /// The file.
         file: String,
@@ -54,7 +54,7 @@ pub enum OpenError {
     },
 }
 
-/// Fault in a file of a backup.
+/// A defect in a backup file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
     /// The file.
@@ -69,7 +69,7 @@ impl fmt::Display for Fault {
     }
 }
 
-/// Local copy of a backup's file. If it was fetched, it is deleted when this is dropped.
+/// A backup file on the local disk. A downloaded copy is deleted on drop.
 #[derive(Debug)]
 pub struct Local {
     path: PathBuf,
@@ -85,11 +85,11 @@ impl Local {
 
 impl Drop for Local {
     fn drop(&mut self) {
-        // If this fails, the file is deleted together with its folder.
+        // If this fails, the file is deleted together with its directory.
         if self.is_fetched
             && let Err(error) = fs::remove_file(&self.path)
         {
-            tracing::debug!(%error, file = %self.path.display(), "a fetched file of a backup stays");
+            tracing::debug!(%error, file = %self.path.display(), "failed to delete a downloaded backup file");
         }
     }
 }
@@ -128,21 +128,21 @@ impl Backup {
         &self.manifest
     }
 
-    /// Returns the identity of this backup: SHA-256 of the manifest, which contains those of the files.
+    /// Returns the identity of the backup: the SHA-256 of the manifest, which contains the digests of all files.
     pub fn digest(&self) -> &str {
         &self.digest
     }
 
-    /// Returns the name of a file for messages.
+    /// Returns the full name of a file, for messages.
     pub fn name(&self, part: &Part) -> String {
         self.place.name(&part.file)
     }
 
-    /// Returns a local copy of a file: the file itself, if it is on this machine, or one that is fetched into `folder`
-    /// and checked against the manifest.
+    /// Returns a backup file on the local disk. A file in an object store is downloaded into `folder` and verified
+    /// against the manifest; a local file is used in place.
     ///
     /// # Errors
-    /// The file cannot be fetched or written, or is damaged.
+    /// The file cannot be downloaded or written, or is corrupt.
     pub async fn fetch(
         &self,
         part: &Part,
@@ -151,7 +151,8 @@ impl Backup {
         if let Place::Folder(here) = &self.place {
             return Ok(Local { path: here.join(&part.file), is_fetched: false });
         }
-        // One file at a time, under a fixed name: the name in the manifest may be in use in that folder.
+        // Download one file at a time under a fixed name, because the name from the manifest may be in use in that
+        // directory.
         let local = Local { path: folder.join(FETCHED), is_fetched: true };
         let mut file = place::create_private(&local.path)?;
         match self.check(part, |bytes| file.write_all(bytes)).await {
@@ -165,10 +166,10 @@ impl Backup {
         self.faults_told(|_| {}).await
     }
 
-    /// Like [`Backup::faults`]; `read` gets the size of each piece that was read.
+    /// Like [`Backup::faults`], but calls `read` with the size of each chunk that is read.
     pub async fn faults_told(&self, mut read: impl FnMut(u64)) -> Vec<Fault> {
         let contradictions = self.manifest.contradictions();
-        // Names that lead outside are not opened.
+        // Do not open files whose names may escape the directory.
         if !contradictions.is_empty() {
             return contradictions.into_iter().map(|(file, why)| Fault { file, why }).collect();
         }
@@ -183,13 +184,13 @@ impl Backup {
         faults
     }
 
-    /// Returns the fault of a file, if there is one. `take` gets each piece before the result is known.
+    /// Verifies a file and returns its fault, if any. `take` receives each chunk before the result is known.
     async fn check(&self, part: &Part, mut take: impl FnMut(&Bytes) -> io::Result<()>) -> Option<String> {
         let unreadable = |error: Cause| format!("cannot be read: {error}");
         match self.place.size(&part.file).await {
             Ok(None) => return Some("is missing".to_owned()),
             Ok(Some(size)) if size != part.bytes => {
-                return Some(format!("has {size} bytes, the manifest says {}", part.bytes));
+                return Some(format!("has {size} bytes, but the manifest lists {}", part.bytes));
             }
             Ok(Some(_)) => {}
             Err(error) => return Some(unreadable(error)),
@@ -206,11 +207,11 @@ impl Backup {
             };
             sha256.update(&piece);
             if let Err(error) = take(&piece) {
-                return Some(format!("cannot be kept: {error}"));
+                return Some(format!("cannot be saved locally: {error}"));
             }
         }
         (sha256.finish() != part.sha256)
-            .then(|| "is damaged: its SHA-256 is not what the manifest says".to_owned())
+            .then(|| "is corrupt: SHA-256 does not match the manifest".to_owned())
     }
 }
 
@@ -224,7 +225,7 @@ mod tests {
         Backup::open(Place::Folder(folder.to_owned())).await
     }
 
-    /// Changes a valid backup, whose files contain `state`, and checks the faults found in it.
+    /// Modifies a valid backup, whose files contain `state`, and checks which faults are reported.
     async fn check(change: impl FnOnce(&Path), expected: &[&str]) {
         let folder = tempfile::tempdir().expect("writable");
         let manifest = manifest();
@@ -239,17 +240,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn every_file_must_be_what_the_manifest_says() {
+    async fn every_file_must_match_the_manifest() {
         let write = |name: &'static str, text: &'static str| {
             move |folder: &Path| fs::write(folder.join(name), text).expect("writable")
         };
         check(|_| {}, &[]).await;
         check(
             write("shard-2.snapshot", "stale"),
-            &["shard-2.snapshot: is damaged: its SHA-256 is not what the manifest says"],
+            &["shard-2.snapshot: is corrupt: SHA-256 does not match the manifest"],
         )
         .await;
-        check(write("keys.snapshot", "stat"), &["keys.snapshot: has 4 bytes, the manifest says 5"]).await;
+        check(write("keys.snapshot", "stat"), &["keys.snapshot: has 4 bytes, but the manifest lists 5"]).await;
         check(
             |folder| fs::remove_file(folder.join("shard-1.snapshot")).expect("there"),
             &["shard-1.snapshot: is missing"],
@@ -261,8 +262,8 @@ mod tests {
                 write("shard-2.snapshot", "statE")(folder);
             },
             &[
-                "shard-1.snapshot: has 0 bytes, the manifest says 5",
-                "shard-2.snapshot: is damaged: its SHA-256 is not what the manifest says",
+                "shard-1.snapshot: has 0 bytes, but the manifest lists 5",
+                "shard-2.snapshot: is corrupt: SHA-256 does not match the manifest",
             ],
         )
         .await;
@@ -274,7 +275,7 @@ mod tests {
         assert!(matches!(open(folder.path()).await, Err(OpenError::None { .. })));
         fs::write(folder.path().join(MANIFEST), "{\"format\":2,\"release\":\"0.9.0\"}\n").expect("writable");
         let refused = open(folder.path()).await.expect_err("a newer one").to_string();
-        assert!(refused.contains("format 2, this release knows up to 1"), "{refused}");
+        assert!(refused.contains("format 2, but this release supports formats up to 1"), "{refused}");
         let bytes = manifest().encode();
         fs::write(folder.path().join(MANIFEST), &bytes[..bytes.len() - 9]).expect("writable");
         assert!(matches!(open(folder.path()).await, Err(OpenError::Unreadable { .. })));

@@ -1,4 +1,4 @@
-//! Writes a backup: one file after the other, and the manifest at the end.
+//! Writes a backup: the snapshot files first, and the manifest last.
 
 use crate::{
     digest::Sha256,
@@ -11,14 +11,14 @@ use bytes::Bytes;
 /// Failure to write a backup.
 #[derive(Debug, thiserror::Error)]
 pub enum WriteError {
-    /// The place holds a backup already.
-    #[error("{place} holds a backup already: choose another place")]
+    /// The location already contains a backup.
+    #[error("{place} already contains a backup; choose another location")]
     Taken {
-        /// The place.
+        /// The backup location.
         place: String,
     },
     /// A file cannot be written.
-    #[error("{file} cannot be written")]
+    #[error("failed to write {file}")]
     Io {
         /// The file.
         file: String,
@@ -28,7 +28,7 @@ pub enum WriteError {
     },
 }
 
-/// A backup that is being written. Without [`Draft::finish`] the place holds no backup.
+/// A backup in progress. The location holds no valid backup until [`Draft::finish`] succeeds.
 #[derive(Debug)]
 pub struct Draft {
     place: Place,
@@ -55,23 +55,23 @@ impl std::fmt::Debug for Hasher {
 /// Size and checksum of the content written so far.
 #[derive(Clone, Debug, Default)]
 pub struct ContentSummary {
-    /// Number of octets.
+    /// Number of bytes.
     pub bytes: u64,
     crc32: crc32fast::Hasher,
 }
 
 impl ContentSummary {
-    /// Returns the CRC-32 of the octets.
+    /// Returns the CRC-32 of the content.
     pub fn crc32(&self) -> u32 {
         self.crc32.clone().finalize()
     }
 }
 
 impl Draft {
-    /// Begins a backup. A missing folder is created; files of an interrupted backup are replaced.
+    /// Starts a backup. Creates a missing directory, and replaces the files of an interrupted backup.
     ///
     /// # Errors
-    /// [`WriteError::Taken`], or the place cannot be written.
+    /// [`WriteError::Taken`], or the location is not writable.
     pub async fn begin(place: Place) -> Result<Draft, WriteError> {
         place.prepare().map_err(write_error(place.to_string()))?;
         match place.size(MANIFEST).await.map_err(write_error(place.name(MANIFEST)))? {
@@ -80,7 +80,7 @@ impl Draft {
         }
     }
 
-    /// Begins a file for `bytes` octets, and replaces it if it exists.
+    /// Starts a file of `bytes` bytes, replacing any existing file.
     ///
     /// # Errors
     /// [`WriteError::Io`].
@@ -109,7 +109,7 @@ impl Draft {
     /// Completes the backup: writes the manifest atomically.
     ///
     /// # Errors
-    /// [`WriteError::Io`]; then there is no backup.
+    /// [`WriteError::Io`], in which case there is no backup.
     pub async fn finish(self, about: About, ended: Timestamp) -> Result<Manifest, WriteError> {
         let manifest = Manifest { about: About { ended: ended.to_string(), ..about }, parts: self.parts };
         let result = self.place.publish(MANIFEST, manifest.encode()).await;
@@ -119,7 +119,7 @@ impl Draft {
 }
 
 impl PartFile {
-    /// Adds octets.
+    /// Appends bytes to the file.
     ///
     /// # Errors
     /// [`WriteError::Io`].
@@ -140,7 +140,7 @@ impl PartFile {
         Ok(Part { bytes: content.bytes, sha256: sha256.0.finish(), ..part })
     }
 
-    /// Returns size and checksum of the content so far.
+    /// Returns the size and checksum of the content written so far.
     pub fn written(&self) -> &ContentSummary {
         &self.content
     }
@@ -164,7 +164,7 @@ mod tests {
     };
 
     #[tokio::test]
-    async fn a_folder_is_a_backup_when_its_manifest_is_there_and_only_once() {
+    async fn a_backup_exists_once_its_manifest_is_written_and_is_never_overwritten() {
         let parent = tempfile::tempdir().expect("writable");
         let place = || Place::Folder(parent.path().join("monday"));
         let about = || About::new(7, "0.1.0", Timestamp(0), settings());
