@@ -1,9 +1,10 @@
-//! `banyan ctl backup` and `banyan ctl verify`: copies the state of every shard and of the keys' group into a folder or
-//! an object store, while the cluster serves.
+//! `banyan ctl backup` and `banyan ctl verify`: copy the state of every shard and the key group into a directory or an
+//! object store while the cluster is online, and verify the copy.
 //!
-//! Each group is copied by its leader, at a log entry of its own: the copy of each shard is exact, and the copies differ in age
-//! by up to the duration of the backup. Nodes copy side by side, each one group after the other. Everything that was acknowledged before the
-//! backup began is in it. The directory itself is not copied: the manifest has what a new cluster needs of it.
+//! Each group's leader copies the group at its own log index. Each shard's copy is consistent, and the copies differ in
+//! age by up to the duration of the backup. Nodes copy in parallel, each one group at a time. The backup contains every
+//! write that was acknowledged before it started. The metadata group is not copied: the manifest has the metadata that
+//! a new cluster needs.
 
 use crate::{CtlError, NodeArguments, members::Members, output::Output, progress::Progress, table};
 use banyan_backup::{About, Backup, Draft, Part, Place, Settings, Slots};
@@ -23,16 +24,16 @@ use tokio::{
 };
 use tonic::{Code, Status, Streaming, transport::Channel};
 
-/// Time limit for a group without a leader, or with one that is busy with another copy, before the backup is given up.
+/// How long a group may have no leader, or a leader that is busy with another copy, before the backup fails.
 const LEADER_WITHIN: Duration = Duration::from_secs(60);
-/// Pause before the members are asked again for the leader.
+/// Delay before querying the members for the leader again.
 const PAUSE: Duration = Duration::from_millis(500);
-/// Maximum number of nodes that copy at the same time.
+/// Maximum number of nodes that copy concurrently.
 const COPIES_MAX: usize = 16;
-/// Number of times that an interrupted copy is started again.
+/// Maximum number of retries of an interrupted copy.
 const TRIES: u32 = 3;
 
-/// Makes a backup.
+/// Creates a backup.
 pub(crate) async fn run(place: Place, node: &NodeArguments, output: Output) -> Result<(), CtlError> {
     let mut draft = Draft::begin(place).await?;
     let start = now();
@@ -53,8 +54,8 @@ pub(crate) async fn run(place: Place, node: &NodeArguments, output: Output) -> R
     let keys = directory.keys.iter().map(|keys| Job::new(keys.shard, None, "keys.snapshot".to_owned()));
     let parts = copy_all(shards.chain(keys).collect(), &draft, &mut members, directory.cluster).await?;
     draft.include(parts);
-    // The shard map says which slots a shard owns, the shard's file has their content: the map must not have changed
-    // meanwhile.
+    // The manifest takes each shard's slots from the shard map, so the map must not have changed while the files were
+    // written.
     members.ask().await;
     let after = members.directory().ok_or_else(|| CtlError::Timeout(node.node.clone()))?;
     if slots(&after) != slots(&directory) || after.cluster != directory.cluster {
@@ -65,15 +66,15 @@ pub(crate) async fn run(place: Place, node: &NodeArguments, output: Output) -> R
     output.print(&manifest, || table::backup(&manifest))
 }
 
-/// Checks a backup and reports every damaged file.
+/// Verifies a backup and reports every corrupt or missing file.
 pub(crate) async fn verify(place: Place, output: Output) -> Result<(), CtlError> {
     let backup = Backup::open(place).await?;
     let bytes = backup.manifest().parts.iter().map(|part| part.bytes).sum();
-    let mut progress = Progress::of_bytes("reading the backup".to_owned(), bytes);
+    let mut progress = Progress::of_bytes("verifying the backup".to_owned(), bytes);
     let faults = backup.faults_told(|read| progress.advance(read)).await;
     drop(progress);
     if faults.is_empty() {
-        let table = || table::backup(backup.manifest()) + "\nThe backup is complete and undamaged.\n";
+        let table = || table::backup(backup.manifest()) + "\nThe backup is complete and intact.\n";
         return output.print(backup.manifest(), table);
     }
     let faults: Vec<String> = faults.iter().map(ToString::to_string).collect();
@@ -91,12 +92,12 @@ fn slots(directory: &DirectoryState) -> Vec<(u64, u64, u64)> {
     directory.shards.iter().map(|shard| (shard.shard, shard.first_slot, shard.last_slot)).collect()
 }
 
-/// A group that is to be copied.
+/// A group to copy.
 struct Job {
     group: u64,
     slots: Option<Slots>,
     file: String,
-    /// Time since when no member can copy it.
+    /// Time since which no member has been able to copy the group.
     refused_since: Option<Instant>,
     copies_broken: u32,
 }
@@ -106,10 +107,10 @@ impl Job {
         Job { group, slots, file, refused_since: None, copies_broken: 0 }
     }
 
-    /// Records why it was not copied.
+    /// Records a failed attempt.
     ///
     /// # Errors
-    /// There is no use in further attempts.
+    /// The error is permanent, or the retries are exhausted.
     fn failed(&mut self, error: CtlError) -> Result<(), CtlError> {
         if is_transient(&error) {
             let since = *self.refused_since.get_or_insert_with(Instant::now);
@@ -118,17 +119,17 @@ impl Job {
         if !matches!(error, CtlError::Broken { .. }) || self.copies_broken >= TRIES {
             return Err(error);
         }
-        note(format_args!("{error}; it is begun again"));
+        note(format_args!("{error}; retrying"));
         self.refused_since = None;
         self.copies_broken += 1;
         Ok(())
     }
 }
 
-/// Jobs that have not begun.
+/// Jobs that have not started.
 #[derive(Default)]
 struct Queues {
-    /// By the address of the group's leader; no queue is empty.
+    /// Jobs by leader address; no queue is empty.
     by_leader: BTreeMap<String, VecDeque<Job>>,
     leaderless: Vec<Job>,
 }
@@ -149,7 +150,7 @@ impl Queues {
         self.by_leader.is_empty() && self.leaderless.is_empty()
     }
 
-    /// Takes a job of the free node that has most left, so that all finish at about the same time.
+    /// Takes a job from the idle node with the longest queue, so that all nodes finish at about the same time.
     fn take(&mut self, busy: &BTreeSet<String>) -> Option<(String, Job)> {
         let free = self.by_leader.iter_mut().filter(|(leader, _)| !busy.contains(*leader));
         let (leader, queue) = free.max_by_key(|(_, queue)| queue.len())?;
@@ -166,8 +167,8 @@ impl Queues {
     }
 }
 
-/// Copies groups from their leaders into files: one of each node at a time, because a node makes one copy at a time. Returns
-/// the parts in the order of the jobs.
+/// Copies groups from their leaders into files, one group per node at a time, because a node serves only one copy at a
+/// time. Returns the parts in job order.
 async fn copy_all(
     jobs: Vec<Job>,
     draft: &Draft,
@@ -193,7 +194,7 @@ async fn copy_all(
             });
         }
         let Some((leader, mut job, outcome)) = copies.next().await else {
-            // All others have no leader.
+            // All remaining groups are leaderless.
             waiting.leaderless.iter_mut().try_for_each(|job| job.failed(CtlError::NoLeader(job.group)))?;
             sleep(PAUSE).await;
             members.ask().await;
@@ -205,7 +206,7 @@ async fn copy_all(
             Ok(part) => parts.push(part),
             Err(error) => {
                 if let Err(error) = job.failed(error) {
-                    // The others leave no half of a file behind.
+                    // Stop the other copies and wait for them, so that they discard their partial files.
                     stop.send_replace(true);
                     copies.for_each(|_| ready(())).await;
                     return Err(error);
@@ -220,7 +221,7 @@ async fn copy_all(
     Ok(parts)
 }
 
-/// True if a later attempt may succeed: another member may lead by then, or the same one be free.
+/// Returns true if a retry may succeed, because the leader may have changed or become idle.
 fn is_transient(error: &CtlError) -> bool {
     match error {
         CtlError::NoLeader(_) | CtlError::Transport { .. } | CtlError::Unanswered { .. } => true,
@@ -241,13 +242,13 @@ async fn copy(
     mut stopped: watch::Receiver<bool>,
 ) -> Result<Part, CtlError> {
     let &Job { group, slots, ref file, .. } = job;
-    // There is no time limit: a large shard is copied for minutes before its first octet arrives. Keep-alives of the
-    // connection detect a lost node.
+    // No timeout: a large shard takes minutes to snapshot before its first byte arrives. Connection keepalives detect a
+    // lost node.
     let mut admin = AdminClient::new(from.connect().await?);
     let mut pieces = asked(&mut admin, group).await.map_err(|status| from.refused(status))?;
     let broken_copy = |why: &str| CtlError::Broken { group, node: from.node.clone(), why: why.to_owned() };
     let first = pieces.message().await.map_err(|status| broken_copy(status.message()))?;
-    let start = match first.ok_or_else(|| broken_copy("nothing came"))?.kind {
+    let start = match first.ok_or_else(|| broken_copy("the response was empty"))?.kind {
         Some(Kind::Start(start)) => start,
         _ => return Err(from.unexpected()),
     };
@@ -266,12 +267,12 @@ async fn copy(
         if (part.bytes, part.crc32()) == (start.bytes, start.crc32) {
             Ok(())
         } else {
-            Err(broken_copy(&format!("{} of {} bytes came", part.bytes, start.bytes)))
+            Err(broken_copy(&format!("size or checksum mismatch after {} of {} bytes", part.bytes, start.bytes)))
         }
     };
     let filled = tokio::select! {
         filled = filled => filled,
-        _ = stopped.wait_for(|stopped| *stopped) => Err(broken_copy("another copy has failed")),
+        _ = stopped.wait_for(|stopped| *stopped) => Err(broken_copy("canceled because another copy failed")),
     };
     if let Err(error) = filled {
         out.give_up().await;
@@ -293,9 +294,9 @@ async fn asked(
 mod tests {
     use super::*;
 
-    /// Would take hours if each job that waits were looked at after each copy.
+    /// The test would take hours if every waiting job were scanned after each copy.
     #[test]
-    fn nodes_copy_side_by_side_each_one_group_at_a_time() {
+    fn nodes_copy_in_parallel_and_one_group_at_a_time() {
         let nodes = ["a:7000", "b:7000", "c:7000"];
         let leaders: HashMap<u64, &str> = (1..=99_999).zip(nodes.into_iter().cycle()).collect();
         let jobs = (1..=100_000).map(|group| Job::new(group, None, String::new()));

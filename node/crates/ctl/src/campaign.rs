@@ -1,4 +1,4 @@
-//! `banyan ctl campaign`: a command for a whole group of devices.
+//! `banyan ctl campaign`: executes a command on a group of devices.
 
 use crate::{
     CtlError, NodeArguments,
@@ -14,7 +14,7 @@ use serde_json::json;
 
 const NAMESPACE: &str = "urn:banyan:campaign";
 const SEARCH_STRING: &str = "banyan:campaign";
-/// Campaigns that `list` reads concurrently.
+/// Number of campaigns that `list` reads concurrently.
 const READS_MAX: usize = 32;
 
 #[derive(Subcommand, Debug)]
@@ -23,15 +23,15 @@ pub(crate) enum Command {
     ///
     /// Example: banyan ctl campaign start firmware-2 --group gateways --command download url=http://files.example.com/2.0
     Start(Box<Start>),
-    /// Show how far a campaign is, and its newest failures
+    /// Show a campaign's progress and its most recent failures
     Show(CampaignName),
-    /// Give the command to no further device
+    /// Pause a campaign: stop sending the command to more devices
     Pause(CampaignName),
-    /// Go on
+    /// Resume a paused campaign
     Resume(CampaignName),
     /// List all campaigns
     List(NodeArguments),
-    /// Delete a campaign that has ended or is paused
+    /// Delete a finished or paused campaign
     Delete(CampaignName),
 }
 
@@ -47,33 +47,33 @@ pub(crate) struct CampaignName {
 pub(crate) struct Start {
     /// Name for the campaign
     name: String,
-    /// Name of the group; its members are scls
+    /// Name of the group, whose members are the devices' scl resources
     #[arg(long)]
     group: String,
-    /// Name of the mgmtCmd of each device: reboot, reset, download, or one of your own
+    /// Name of the mgmtCmd on each device: reboot, reset, download, or a custom command
     #[arg(long)]
     command: String,
-    /// Arguments for the command, each as name=value
+    /// Command arguments, each as name=value
     arguments: Vec<String>,
-    /// Firmware version that a device must report to count as a success; devices that already run it are left alone
+    /// Firmware version that a device must report to count as a success; devices that already run it are skipped
     #[arg(long, value_name = "VERSION")]
     target_version: Option<String>,
-    /// Shares of the group in percent; each starts when the one before it has succeeded
+    /// Stages as percentages of the group; each stage starts when the previous one has succeeded
     #[arg(long, value_delimiter = ',', default_value = "1,10,100", value_name = "PERCENT")]
     stages: Vec<u32>,
-    /// Most devices that carry out the command at once
+    /// Maximum number of devices that execute the command concurrently
     #[arg(long, default_value_t = 50, value_name = "DEVICES")]
     at_once: u32,
-    /// Share of failures in percent that stops the campaign
+    /// Stop the campaign when the failure rate exceeds this percentage
     #[arg(long, default_value_t = 5, value_name = "PERCENT")]
     stop_above: u32,
-    /// Tries for each device
+    /// Number of attempts per device
     #[arg(long, default_value_t = 1)]
     tries: u32,
-    /// Minutes for a device to fetch the command, and again to end it
+    /// Timeout in minutes for a device to fetch the command, and again to complete it
     #[arg(long, default_value_t = 60)]
     minutes: u32,
-    /// Time of day, UTC, in which devices get the command, such as 01:00-05:00
+    /// Daily time window (UTC) in which devices receive the command, such as 01:00-05:00
     #[arg(long)]
     window: Option<String>,
     #[command(flatten)]
@@ -118,7 +118,7 @@ async fn begin(start: Start, output: Output) -> Result<(), CtlError> {
     campaign.set("##other", Value::Any(Element { children, ..Element::default() }));
     tree.ask(Method::Create, &collection(), Body::Representation(campaign)).await?;
     output.print(json!({ "campaign": start.name }), || {
-        format!("started; banyan ctl campaign show {} says how far it is\n", start.name)
+        format!("started; to see the progress, run: banyan ctl campaign show {}\n", start.name)
     })
 }
 
@@ -161,7 +161,7 @@ async fn list(tree: &Tree, output: Output) -> Result<(), CtlError> {
 
 async fn delete(tree: &Tree, name: &str, output: Output) -> Result<(), CtlError> {
     let summary = Summary::read(tree, name).await?.ok_or_else(|| missing(&path(name)))?;
-    // Only the campaign withdraws the commands that it has queued.
+    // Only the campaign itself can withdraw the commands that it has queued.
     if summary.state == "running" || summary.running > 0 {
         return Err(CtlError::NotPlaced(format!(
             "campaign {name} is still active: pause it, and wait until `banyan ctl campaign show {name}` reports 0 running"
@@ -190,7 +190,7 @@ struct Summary {
 }
 
 impl Summary {
-    /// Returns `None` if there is no campaign of this name.
+    /// Returns `None` if no campaign has this name.
     async fn read(tree: &Tree, name: &str) -> Result<Option<Summary>, CtlError> {
         let is_campaign = |object: &Representation| matches!(object.get("searchStrings"), Some(Value::List(all)) if all.iter().any(|one| one == SEARCH_STRING));
         let Some(campaign) = tree.retrieve(&path(name)).await?.filter(is_campaign) else { return Ok(None) };

@@ -1,6 +1,6 @@
-//! `banyan certs`: makes the certificates for a first cluster as files, with the names that the sample settings have.
+//! `banyan certs`: writes the certificates for a new cluster, with the file names that the sample settings use.
 //!
-//! No CA's key is kept. So certificates that are added later need a CA of the operator's own (docs/access.md).
+//! The CA keys are discarded, so adding certificates later requires the operator's own CA (docs/access.md).
 
 use crate::{
     CtlError,
@@ -17,24 +17,24 @@ use std::path::{Path, PathBuf};
 /// Options of `banyan certs`.
 #[derive(Args, Debug)]
 pub struct Arguments {
-    /// Folder for the files; created if missing
-    #[arg(value_name = "FOLDER")]
+    /// Output directory; created if missing
+    #[arg(value_name = "DIR")]
     folder: PathBuf,
-    /// Name or address at which devices reach the edges; can be repeated
+    /// Host name or IP address at which devices reach the edges; can be repeated
     #[arg(long = "host", value_name = "HOST", default_value = "localhost")]
     hosts: Vec<String>,
 }
 
-/// Reason why the files were not made.
+/// Failure to create the certificate files.
 #[derive(Debug, thiserror::Error)]
 pub enum CertsError {
     /// The files cannot be written.
     #[error(transparent)]
     Files(#[from] NewFilesError),
-    /// A host is no valid name for a certificate.
-    #[error("--host")]
+    /// A host is not a valid name for a certificate.
+    #[error("failed to create a certificate for --host")]
     Host(#[from] rcgen::Error),
-    /// The operating system gives no random numbers, or the names of the files cannot be printed.
+    /// Random number generation failed, or the file names cannot be printed.
     #[error(transparent)]
     Random(#[from] CtlError),
     #[doc(hidden)]
@@ -47,7 +47,7 @@ pub enum CertsError {
     Write { file: PathBuf, source: std::io::Error },
 }
 
-/// Writes the files and prints what each is for.
+/// Writes the files and prints the purpose of each.
 ///
 /// # Errors
 /// [`CertsError`]. Existing files are never replaced.
@@ -72,17 +72,17 @@ struct File {
 }
 
 impl Files {
-    /// Makes all of them; `hosts` are the names of the edges for devices.
+    /// Generates all certificates and keys; `hosts` are the names at which devices reach the edges.
     pub(crate) fn new(hosts: &[String]) -> Result<Files, CertsError> {
         let mut cluster = of_cluster()?;
         let mut https = of_hosts(hosts)?;
         let mut of_cluster = |entry| cluster.remove(entry).unwrap_or_default();
         let mut of_https = |entry| https.remove(entry).unwrap_or_default();
         let files = [
-            ("cluster-ca.pem", PUBLIC, of_cluster(CA), "nodes and edges: the CA of both"),
+            ("cluster-ca.pem", PUBLIC, of_cluster(CA), "nodes and edges, as their CA"),
             ("node.pem", PUBLIC, of_cluster(CERTIFICATE), "every node"),
             ("node.key", SECRET, of_cluster(KEY), "every node, and banyan ctl"),
-            ("kek", SECRET, draw_key()?.to_string(), "every node, and a copy in a safe place"),
+            ("kek", SECRET, draw_key()?.to_string(), "every node; keep a copy in a safe place"),
             ("edge.pem", PUBLIC, of_cluster(EDGE_CERTIFICATE), "every edge"),
             ("edge.key", SECRET, of_cluster(EDGE_KEY), "every edge"),
             ("https.pem", PUBLIC, of_https(CERTIFICATE), "every edge, for devices"),
@@ -93,7 +93,7 @@ impl Files {
         Ok(Files(files.into_iter().map(file).collect()))
     }
 
-    /// Returns them as files of a folder.
+    /// Returns the files to write into a directory.
     pub(crate) fn at(&self, folder: &Path) -> Vec<NewFile> {
         let file = |file: &File| NewFile {
             path: folder.join(file.name),
@@ -111,7 +111,7 @@ mod tests {
     use std::{fs, os::unix::fs::PermissionsExt};
 
     #[test]
-    fn a_first_cluster_gets_files_that_fit_and_no_second_run_replaces_them() {
+    fn generated_certificates_match_and_a_second_run_does_not_replace_them() {
         let folder = tempfile::tempdir().unwrap();
         let arguments =
             Arguments { folder: folder.path().join("certs"), hosts: vec!["nscl.example.com".to_owned()] };

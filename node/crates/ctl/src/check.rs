@@ -1,7 +1,8 @@
-//! `banyan ctl check`: tests the whole path through an edge, from the keys' group to a measurement that is read back.
+//! `banyan ctl check`: an end-to-end test through an edge, from creating a token in the key group to reading back a
+//! measurement.
 //!
-//! It acts as an application of its own. Everything it created is deleted again, also after a failure; what cannot be
-//! deleted expires.
+//! The command acts as a temporary application. It deletes everything that it created, even after a failure; anything
+//! that cannot be deleted expires.
 
 use crate::{
     CONNECT_PAUSE, CtlError, NodeArguments,
@@ -27,19 +28,19 @@ use std::{
 use tokio::time::sleep;
 use zeroize::Zeroizing;
 
-/// Lifetime of the test's resources and token, in case that they cannot be deleted.
+/// Lifetime of the test's resources and token, in case they cannot be deleted.
 const LIFETIME: Duration = Duration::from_secs(600);
-/// Time limit for an answer; an edge gives up earlier.
+/// Response timeout; the edge's own timeout is shorter.
 const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 const JSON: &str = "application/json";
 const TEXT: &str = "text/plain";
 
 #[derive(Args, Debug)]
 pub(crate) struct Check {
-    /// Address of the edge, http(s)://host[:port]
+    /// URL of the edge: http(s)://host[:port]
     #[arg(long, value_name = "URL", value_parser = origin)]
     edge: String,
-    /// CA certificates for the edge's certificate, PEM. Without it any certificate is accepted
+    /// CA certificates (PEM) to verify the edge's certificate. If omitted, any certificate is accepted
     #[arg(long, value_name = "FILE")]
     edge_ca: Option<PathBuf>,
     #[command(flatten)]
@@ -62,7 +63,7 @@ pub(crate) async fn run(check: Check, output: Output) -> Result<(), CtlError> {
     match output {
         Output::Json => output.print(&steps.steps, String::new)?,
         Output::Table if outcome.is_err() => {
-            // If nobody answers, the error says it.
+            // If no node responds, the returned error already reports that.
             if let Ok(members) = Members::find(&check.node).await {
                 let cluster = Cluster::of(members.directory(), &members.answers);
                 output.print((), || attention(&cluster))?;
@@ -73,7 +74,7 @@ pub(crate) async fn run(check: Check, output: Output) -> Result<(), CtlError> {
     outcome
 }
 
-/// The steps taken so far.
+/// The steps executed so far.
 struct Steps {
     output: Output,
     steps: Vec<Step>,
@@ -87,7 +88,7 @@ struct Step {
 }
 
 impl Steps {
-    /// Takes a step. As a table, each one is printed at once, since the next may take long.
+    /// Runs a step. Table output prints each step immediately, because the next one may take long.
     async fn take<T>(
         &mut self,
         step: &'static str,
@@ -106,24 +107,24 @@ impl Steps {
     }
 }
 
-/// Returns a hint where to look for the cause of an error.
+/// Returns a hint on what to check after an error.
 fn look(error: &CtlError) -> &'static str {
     match error {
         CtlError::Transport { .. } | CtlError::Timeout(_) => {
-            "the node's address, the certificates and its log"
+            "the node's address, the certificates, and the node's log"
         }
-        CtlError::EdgeSilent(_) => "the address, and at the edge's log and its /readyz",
+        CtlError::EdgeSilent(_) => "the edge's address, its log, and its /readyz",
         CtlError::EdgeAnswered { status: 401, .. } => {
-            "`tokens` in the settings of the edge, and whether it belongs to the cluster of --node"
+            "the edge's `tokens` setting, and that the edge and --node belong to the same cluster"
         }
         CtlError::EdgeAnswered { status: 403, .. } => {
-            "the settings of the edge: over plain HTTP it takes tokens only with `plaintext_credentials`"
+            "the edge's settings (tokens over plain HTTP require `plaintext_credentials`)"
         }
         CtlError::EdgeAnswered { status: 408 | 500.., .. } => {
-            "`banyan ctl status`, whether all shards have a leader, and at the edge's log"
+            "that every shard has a leader (`banyan ctl status`), and the edge's log"
         }
-        CtlError::EdgeAnswered { .. } => "what it answered, and at what else has this address",
-        _ => "`banyan ctl status`, whether the keys' group has a leader, and at the node's log",
+        CtlError::EdgeAnswered { .. } => "the response, and whether another server uses this address",
+        _ => "that the key group has a leader (`banyan ctl status`), and the node's log",
     }
 }
 
@@ -159,14 +160,14 @@ impl Check {
     }
 }
 
-/// An edge, as an application uses it.
+/// A client for an edge that acts as an application.
 struct Edge {
     client: Client,
     origin: String,
     /// One of this SCL's authorities, if the edge's address is not one.
     host: Option<String>,
     application: String,
-    /// Options that limit the time for connecting.
+    /// Options that set the connect timeout.
     node: NodeArguments,
     authorization: Zeroizing<String>,
 }
@@ -228,7 +229,7 @@ impl Edge {
         }
     }
 
-    /// Sends a request. `media` is the type of the body or, without one, of the expected answer.
+    /// Sends a request. `media` is the content type of the body or, without a body, the accepted type.
     async fn ask(
         &self,
         method: Method,
@@ -242,7 +243,7 @@ impl Edge {
             .uri(format!("{}{path}", self.origin))
             .header(names, media)
             .header(header::AUTHORIZATION, self.authorization.as_str())
-            // An edge in open mode reads this header only.
+            // An edge in open mode identifies the client only by this header.
             .header(header::FROM, &self.application)
             .header(header::USER_AGENT, "banyan-ctl");
         if let Some(host) = &self.host {
@@ -266,7 +267,7 @@ impl Edge {
     }
 }
 
-/// True if the edge certainly did not carry out the write.
+/// Returns true if the edge definitely did not execute the write.
 fn is_refused(error: &CtlError) -> bool {
     let CtlError::Check { source, .. } = error else { return false };
     matches!(**source, CtlError::EdgeAnswered { status: 400..=407 | 409..=499, .. })

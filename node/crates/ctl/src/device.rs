@@ -24,55 +24,57 @@ use serde_json::json;
 use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 use tokio::time::Instant;
 
-/// Pause between two looks at a command that runs.
+/// Polling interval for a running command.
 const LOOK_AGAIN: Duration = Duration::from_millis(500);
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Command {
-    /// Show what a device is, where it can be woken, and its commands that have not ended
+    /// Show a device's description, wake-up address and pending commands
     Show {
-        /// The id of its scl
+        /// ID of the device's scl
         scl: String,
         #[command(flatten)]
         node: NodeArguments,
     },
     /// List the managed devices with their firmware
     List(List),
-    /// Ask a device to open a session, and wait for it
+    /// Wake a device and wait until it opens a session
     Wake {
-        /// The id of its scl
+        /// ID of the device's scl
         scl: String,
-        /// Seconds to wait
+        /// Timeout in seconds
         #[arg(long, default_value_t = 60)]
         seconds: u32,
         #[command(flatten)]
         node: NodeArguments,
     },
-    /// Ask a device to open a session, and show the messages, without passwords
+    /// Wake a device and show the messages of its session, without passwords
     Trace {
-        /// The id of its scl
+        /// ID of the device's scl
         scl: String,
-        /// Seconds to wait for the end of the session
+        /// Timeout in seconds for the session to finish
         #[arg(long, default_value_t = 300)]
         seconds: u32,
         #[command(flatten)]
         node: NodeArguments,
     },
-    /// Let a device log in: create its scl if there is none, and a password, which is shown this once
+    /// Add a device: create its scl if missing, and a password that is shown only once
     ///
-    /// The cluster stores the password sealed. For a device that has one, this makes a new one: the old password stays valid
-    /// until the new one is first used (LwM2M: it ends immediately). A removed device is accepted again.
+    /// The cluster stores the password encrypted. If the device already has a password, a new one is issued, and the
+    /// old one stays valid until the new one is first used (with LwM2M, the old one is revoked immediately). A removed
+    /// device is accepted again.
     Add(Add),
-    /// Reject a device from now on, whichever credential it presents, and revoke its keys and tokens; its scl stays
+    /// Remove a device: reject all its credentials and revoke its keys and tokens; its scl is kept
     Remove {
-        /// The id of its scl
+        /// ID of the device's scl
         scl: String,
         #[command(flatten)]
         node: NodeArguments,
     },
-    /// List devices that edges have refused lately, with the reason
+    /// List devices that the edges recently rejected, with the reason
+    #[command(name = "rejected", alias = "strangers")]
     Strangers(NodeArguments),
-    /// Execute one of its commands, and wait for the end
+    /// Execute a command on a device and wait until it completes
     ///
     /// Example: banyan ctl device run box-7 download url=http://files.example.com/firmware-2.0
     Run(Run),
@@ -80,13 +82,13 @@ pub(crate) enum Command {
 
 #[derive(Args, Debug)]
 pub(crate) struct Run {
-    /// The id of its scl
+    /// ID of the device's scl
     scl: String,
-    /// Name of the mgmtCmd: reboot, reset, download, or one of your own
+    /// Name of the mgmtCmd: reboot, reset, download, or a custom command
     command: String,
-    /// Arguments, each as name=value
+    /// Command arguments, each as name=value
     arguments: Vec<String>,
-    /// Do not wait for the end
+    /// Do not wait for the command to complete
     #[arg(long)]
     no_wait: bool,
     #[command(flatten)]
@@ -119,7 +121,7 @@ async fn show(scl: &str, node: &NodeArguments, output: Output) -> Result<(), Ctl
     let mgmt_objs = mgmt_objs(scl);
     let described = tree.retrieve(&mgmt_objs.child(DEVICE_INFO)).await?;
     if described.is_none() {
-        // It may be new.
+        // A new device has no description yet, so check whether its scl exists.
         let scl = mgmt_objs.parent().unwrap_or_default();
         tree.retrieve(&scl).await?.ok_or_else(|| missing(&scl))?;
     }
@@ -146,15 +148,15 @@ async fn show(scl: &str, node: &NodeArguments, output: Output) -> Result<(), Ctl
     output.print(report, || {
         let mut rows = Vec::new();
         if is_removed {
-            let remedy = format!("yes: `banyan ctl device add {scl}` accepts it again");
+            let remedy = format!("yes; to accept it again, run `banyan ctl device add {scl}`");
             rows.push(vec!["removed".to_owned(), remedy]);
         }
-        rows.push(vec!["woken at".to_owned(), or_dash(&address)]);
+        rows.push(vec!["wake address".to_owned(), or_dash(&address)]);
         rows.extend(
-            failure.map(|failure| vec!["not woken".to_owned(), format!("{}: {}", failure.at, failure.why)]),
+            failure.map(|failure| vec!["wake failure".to_owned(), format!("{}: {}", failure.at, failure.why)]),
         );
         if described.is_none() {
-            rows.push(vec!["described".to_owned(), "not yet: it has not had a session".to_owned()]);
+            rows.push(vec!["description".to_owned(), "none yet; the device has not had a session".to_owned()]);
         }
         rows.extend(attributes.iter().map(|(name, value)| vec![(*name).to_owned(), (*value).to_owned()]));
         let mut text = table(&["device", scl], rows);
@@ -178,7 +180,7 @@ async fn show(scl: &str, node: &NodeArguments, output: Output) -> Result<(), Ctl
     })
 }
 
-/// Has a device open a session. `is_traced`: shows its messages.
+/// Asks a device to open a session, and prints the session's messages if `is_traced` is set.
 async fn open_session(
     scl: &str,
     is_traced: bool,
@@ -201,13 +203,13 @@ async fn open_session(
             let failure = match wakes::latest_failure(scl, node).await {
                 Ok(Some(failure)) => format!("; {}: {}", failure.at, failure.why),
                 Ok(None) => String::new(),
-                Err(error) => format!("; the edges' reports of it are not known: {error}"),
+                Err(error) => format!("; failed to fetch the edges' reports: {error}"),
             };
             return Err(CtlError::NotPlaced(info + &failure));
         }
     };
     output.print(json!({ "opened": true, "messages": messages }), || {
-        if is_traced { messages.clone() } else { format!("{scl} has opened a session\n") }
+        if is_traced { messages.clone() } else { format!("{scl} opened a session\n") }
     })
 }
 
@@ -239,7 +241,7 @@ async fn strangers(node: &NodeArguments, output: Output) -> Result<(), CtlError>
             let cells = of.into_iter().map(|text| or_dash(text));
             [at(device)].into_iter().chain(cells).chain([device.why.clone()]).collect()
         };
-        let header = ["LAST SEEN", "MANUFACTURER", "OUI", "SERIAL", "USER", "FROM", "WHY"];
+        let header = ["LAST SEEN", "MANUFACTURER", "OUI", "SERIAL", "USER", "FROM", "REASON"];
         table(&header, devices.iter().map(row).collect())
     })
 }
@@ -301,14 +303,14 @@ fn results(instance: &Representation) -> BTreeMap<String, String> {
     results.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
 }
 
-/// Returns execReqArgs from `name=value`.
+/// Builds execReqArgs from `name=value` arguments.
 fn arguments(given: &[String]) -> Result<Body, CtlError> {
     if given.is_empty() {
         return Ok(Body::None);
     }
     let argument = |given: &String| match given.split_once('=') {
         Some((name, value)) => Ok((name.to_owned(), value.to_owned())),
-        None => Err(CtlError::NotPlaced(format!("{given:?} is not name=value"))),
+        None => Err(CtlError::NotPlaced(format!("invalid argument {given:?}; expected name=value"))),
     };
     let arguments: Vec<_> = given.iter().map(argument).collect::<Result<_, _>>()?;
     let value = command_values::arguments(arguments);

@@ -1,7 +1,7 @@
-//! `banyan ctl edges`: the edges of the cluster, with their requests.
+//! `banyan ctl edges`: lists the cluster's edges with their request statistics.
 //!
-//! An edge reports to every member that it takes deliveries from, so one that answers is enough. All are asked, because
-//! an edge may not reach each of them.
+//! An edge reports to every member from which it receives deliveries, so one response is enough. All members are
+//! queried, because an edge may not reach all of them.
 
 use crate::{
     CtlError, NodeArguments, TIMEOUT,
@@ -21,7 +21,7 @@ pub(crate) async fn run(node: &NodeArguments, output: Output) -> Result<(), CtlE
     output.print(serde_json::json!({ "edges": edges }), || shown(&edges, members))
 }
 
-/// Returns the edges as each member knows them, and the number of members.
+/// Returns the edges that each member reports, and the number of members.
 pub(crate) async fn connected(node: &NodeArguments) -> Result<(Vec<ConnectedEdge>, usize), CtlError> {
     let status = node.ask(TIMEOUT, None).await?;
     let members = status.directory.map(|directory| directory.members).unwrap_or_default();
@@ -70,11 +70,11 @@ fn shown(edges: &[Edge], members: usize) -> String {
         ]
     };
     let header =
-        ["HOST", "LISTENS", "RELEASE", "UP", "NODES", "CONNECTIONS", "REQUESTS/S", "FAILED", "MEDIAN", "P99"];
+        ["HOST", "ADDRESS", "RELEASE", "UP", "NODES", "CONNECTIONS", "REQUESTS/S", "FAILED", "MEDIAN", "P99"];
     let mut text = table(&header, edges.iter().map(row).collect());
     let refusals: Vec<&MqttRefusal> = edges.iter().flat_map(|edge| &edge.mqtt_refusals).collect();
     if !refusals.is_empty() {
-        text += &format!("\nRefused by MQTT:\n{}", refused(&refusals));
+        text += &format!("\nMQTT rejections:\n{}", refused(&refusals));
     }
     text
 }
@@ -91,11 +91,11 @@ fn refused(refusals: &[&MqttRefusal]) -> String {
             refusal.why.clone(),
         ]
     };
-    let header = ["LAST SEEN", "ENTITY", "CLIENT", "FROM", "TOPIC", "TIMES", "WHY"];
+    let header = ["LAST SEEN", "ENTITY", "CLIENT", "FROM", "TOPIC", "COUNT", "REASON"];
     table(&header, refusals.iter().map(row).collect())
 }
 
-/// Returns a time of an edge, in full seconds.
+/// Formats a timestamp from an edge, truncated to seconds.
 pub(crate) fn time(at_ms: u64) -> String {
     Timestamp(i64::try_from(at_ms).unwrap_or(i64::MAX) / 1_000 * 1_000).to_string()
 }

@@ -1,7 +1,7 @@
-//! Explains connections that fail because one side speaks TLS and the other does not.
+//! Diagnoses connections that fail because only one side uses TLS.
 //!
-//! Neither side says so: tonic reports a frame that is too large, or a corrupt message. So the command looks once more at
-//! what the node answers to HTTP/2 without TLS.
+//! Neither side reports the mismatch: tonic reports an oversized frame or a corrupt message. The command therefore
+//! probes how the node responds to plaintext HTTP/2.
 
 use crate::{CtlError, NodeArguments};
 use banyan_client::TransportError;
@@ -13,11 +13,11 @@ use tokio::{
 };
 
 const WITHIN: Duration = Duration::from_secs(2);
-/// The beginning of a connection by HTTP/2, with empty settings.
+/// The HTTP/2 connection preface, with an empty SETTINGS frame.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
 impl NodeArguments {
-    /// Returns the reason for a failed connection: the options for TLS, if the node expects others.
+    /// Replaces a connection error with a TLS mismatch error if the node expects different TLS options.
     pub(crate) async fn explained(&self, error: CtlError) -> CtlError {
         if !matches!(
             error,
@@ -34,16 +34,16 @@ impl NodeArguments {
     }
 }
 
-/// Returns true if the server at `address` expects TLS, false if it speaks HTTP/2 without; `None` if it does neither.
+/// Returns true if the server at `address` expects TLS, false if it speaks plaintext HTTP/2, and `None` otherwise.
 async fn expects_tls(address: &str) -> Option<bool> {
     let mut stream = TcpStream::connect(address).await.ok()?;
     stream.write_all(PREFACE).await.ok()?;
     let mut head = [0; 4];
     stream.read_exact(&mut head).await.ok()?;
     match head {
-        // An alert, and the major version of TLS.
+        // A TLS alert record, followed by the major version.
         [21, 3, ..] => Some(true),
-        // The length of the first frame, and its type: settings.
+        // The length of the first frame, followed by its type, SETTINGS.
         [.., 4] => Some(false),
         _ => None,
     }

@@ -1,4 +1,4 @@
-//! `banyan ctl explain`: shows which accessRight allows or refuses a request.
+//! `banyan ctl explain`: shows which accessRight allows or denies a request.
 
 use crate::{CtlError, NodeArguments, output::Output, token};
 use banyan_model::onem2m::id;
@@ -6,18 +6,18 @@ use banyan_proto::v1::{ExplainRequest, Explanation, Method};
 use clap::{Args, ValueEnum};
 use std::time::Duration;
 
-/// Time limit: the node has to find the leader of a shard first.
+/// Request timeout, which leaves the node time to find the shard leader.
 const WITHIN: Duration = Duration::from_secs(15);
 
 #[derive(Args, Debug)]
 pub(crate) struct Explain {
-    /// Entity that asks: an application's id, or another requestingEntity as a path with sclBase or a URI
+    /// Requesting entity: an application ID, or any requestingEntity as a URI or a path that includes sclBase
     #[arg(long, value_name = "ENTITY")]
     from: String,
-    /// Method of the request; the names of HTTP methods work, too
+    /// Request method; HTTP method names are also accepted
     #[arg(long, value_enum, ignore_case = true)]
     method: RequestMethod,
-    /// Path of the resource, with sclBase; or its resource-ID of oneM2M
+    /// Path of the resource, including sclBase, or its oneM2M resource ID
     path: String,
     #[command(flatten)]
     node: NodeArguments,
@@ -25,7 +25,7 @@ pub(crate) struct Explain {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum RequestMethod {
-    /// Create a resource; the path is that of its collection
+    /// Create a resource; the path names the collection
     #[value(alias = "post")]
     Create,
     #[value(alias = "get")]
@@ -50,7 +50,7 @@ impl From<RequestMethod> for Method {
     }
 }
 
-/// Explains a request; fails if the request would be refused.
+/// Explains a request; fails if the request would be rejected.
 pub(crate) async fn run(explain: Explain, output: Output) -> Result<(), CtlError> {
     let Explain { from, method, path, node } = explain;
     let scl = node.scl().await?;

@@ -1,4 +1,4 @@
-//! `banyan ctl feature`: the features of newer releases, the members that know them, and those that the cluster uses.
+//! `banyan ctl feature`: lists the features of newer releases and the members that support them, and enables features.
 
 use crate::{CtlError, NodeArguments, output::Output, place, table};
 use banyan_proto::{
@@ -11,13 +11,13 @@ use serde::Serialize;
 /// Features of newer releases.
 #[derive(Subcommand, Debug)]
 pub(crate) enum Command {
-    /// List all features: whether the cluster uses them, and which members do not know them
+    /// List all features, whether the cluster uses them, and which members do not support them
     List {
         #[command(flatten)]
         node: NodeArguments,
     },
-    /// Make the cluster use a feature at once, instead of waiting until every member has known it for a while. This
-    /// cannot be undone: releases that do not know the feature can no longer join
+    /// Enable a feature immediately, instead of waiting until every member has supported it for a while. This cannot be
+    /// undone: releases without the feature can no longer join
     ///
     /// Example: banyan ctl feature enable placement
     Enable {
@@ -40,7 +40,7 @@ pub(crate) async fn run(command: Command, output: Output) -> Result<(), CtlError
         Command::Enable { feature, node } => {
             place::place(&node, Kind::Enable(feature.clone())).await?;
             let json = serde_json::json!({ "enabled": feature });
-            output.print(json, || format!("the cluster uses {feature}\n"))
+            output.print(json, || format!("enabled feature {feature}\n"))
         }
     }
 }
@@ -49,10 +49,10 @@ pub(crate) async fn run(command: Command, output: Output) -> Result<(), CtlError
 #[derive(Serialize, Debug, PartialEq)]
 struct FeatureRow {
     name: String,
-    /// The first release that knows the feature.
+    /// The first release that supports the feature.
     since: String,
     in_use: bool,
-    /// Members that do not know it.
+    /// Members that do not support the feature.
     lacking: Vec<OutdatedMember>,
 }
 
@@ -63,7 +63,7 @@ struct OutdatedMember {
     release: String,
 }
 
-/// Returns the features that are in use or known to any member, by name.
+/// Returns the features that are in use or supported by any member, sorted by name.
 fn list(state: &DirectoryState) -> Vec<FeatureRow> {
     let known_features = state.members.iter().flat_map(|member| &member.features);
     let mut features: Vec<&Feature> = state.features.iter().chain(known_features).collect();
@@ -92,8 +92,8 @@ impl FeatureRow {
         let lacking = self.lacking.iter().map(|one| format!("{} ({})", one.address, one.release));
         let state = match (self.in_use, self.lacking.is_empty()) {
             (true, _) => "in use".to_owned(),
-            (false, true) => "known by every member, not in use yet".to_owned(),
-            (false, false) => format!("not known at {}", lacking.collect::<Vec<_>>().join(", ")),
+            (false, true) => "supported by every member, not in use yet".to_owned(),
+            (false, false) => format!("not supported by {}", lacking.collect::<Vec<_>>().join(", ")),
         };
         vec![self.name.clone(), self.since.clone(), state]
     }
@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_list_says_what_is_in_use_and_who_stands_in_the_way_of_the_rest() {
+    fn the_list_shows_features_in_use_and_the_members_that_block_the_others() {
         let feature = |name: &str| Feature { name: name.to_owned(), release: "0.2.0".to_owned() };
         let member = |node, version: &str, features: &[&str]| NodeInfo {
             node,
@@ -127,11 +127,11 @@ mod tests {
             rows,
             [
                 "a | 0.2.0 | in use",
-                "b | 0.2.0 | not known at node-1:7000 (0.1.0)",
-                "c | 0.2.0 | not known at node-1:7000 (0.1.0), node-3:7000 (0.2.0)",
+                "b | 0.2.0 | not supported by node-1:7000 (0.1.0)",
+                "c | 0.2.0 | not supported by node-1:7000 (0.1.0), node-3:7000 (0.2.0)",
             ]
         );
         let later = DirectoryState { members: state.members[2..].to_vec(), ..state };
-        assert_eq!(list(&later)[1].row()[2], "known by every member, not in use yet");
+        assert_eq!(list(&later)[1].row()[2], "supported by every member, not in use yet");
     }
 }

@@ -1,6 +1,7 @@
-//! `banyan init`: everything that one machine, or each of several founders, needs to serve and to keep its data.
+//! `banyan init`: writes the settings, certificates and credentials for a single machine, or for each initial member of
+//! a cluster.
 //!
-//! The texts of the settings are `init/node.toml` and `init/edge.toml`. A name in braces stands for a value from here.
+//! The settings templates are `init/node.toml` and `init/edge.toml`. This module fills in the placeholders in braces.
 
 mod guide;
 
@@ -21,37 +22,39 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Port of the nodes, and that of the edges for HTTPS.
+/// The nodes' gRPC port and the edges' HTTPS port.
 const NODE_PORT: u16 = 7000;
 const HTTPS_PORT: u16 = 8443;
-/// Address of the edge for programs on its machine.
+/// Address of the edge for local clients.
 const LOCAL_EDGE: &str = "127.0.0.1:8080";
-/// Folder in which the services of systemd look for their settings, and the one in which the node's may write.
+/// The settings directory of the systemd services, and the node service's data directory.
 const SERVICE_SETTINGS: &str = "/etc/banyan";
 const SERVICE_DATA: &str = "/var/lib/banyan/node";
 /// CA certificates that Debian trusts.
 const PUBLIC_ROOTS: &str = "/etc/ssl/certs/ca-certificates.crt";
-/// Two founders cannot survive the loss of one.
+/// A cluster of two members cannot survive the loss of one.
 const FOUNDERS_MIN: usize = 3;
-/// Name of the user of the console, and the length of the password.
+/// The console user's name and password length.
 const PERSON: &str = "operator";
 const PASSWORD_DIGITS: usize = 20;
 
 /// Options of `banyan init`.
 #[derive(Args, Debug)]
 pub struct Arguments {
-    /// Folder for the files; created if missing
-    #[arg(value_name = "FOLDER")]
+    /// Output directory; created if missing
+    #[arg(value_name = "DIR")]
     folder: PathBuf,
-    /// Name or address at which devices reach the SCL; can be repeated. The name of this machine always counts
+    /// Host name or IP address at which devices reach the SCL; can be repeated. The hosts in --founders, or else
+    /// this machine's name, are always included
     #[arg(long = "host", value_name = "HOST", value_parser = host)]
     hosts: Vec<String>,
-    /// Names or addresses of three or more machines that share the data. Each gets a folder, to be copied to /etc/banyan there
+    /// Host names or IP addresses of three or more initial members. Each gets a directory to copy to /etc/banyan on
+    /// that machine
     #[arg(long, value_name = "HOST,HOST,HOST", value_delimiter = ',', value_parser = host)]
     founders: Vec<String>,
 }
 
-/// Parses a name or an address without a port; it becomes the name of a folder, too.
+/// Parses a host name or IP address without a port. The value is also used as a directory name.
 fn host(text: &str) -> Result<String, &'static str> {
     let is_name = text.split('.').all(|label| {
         let takes = |octet: u8| octet.is_ascii_alphanumeric() || b"-_".contains(&octet);
@@ -60,53 +63,53 @@ fn host(text: &str) -> Result<String, &'static str> {
     if is_name || text.parse::<IpAddr>().is_ok() {
         Ok(text.to_owned())
     } else {
-        Err("must be the name or the address of a machine, without a port")
+        Err("must be a host name or IP address, without a port")
     }
 }
 
-/// Reason why nothing was written.
+/// Failure of `banyan init`.
 #[derive(Debug, thiserror::Error)]
 pub enum InitError {
-    /// The certificates cannot be made.
+    /// The certificates cannot be generated.
     #[error(transparent)]
     Certificates(#[from] CertsError),
     /// The files cannot be written.
     #[error(transparent)]
     Files(#[from] NewFilesError),
-    /// There are too few founders.
-    #[error("--founders needs at least {FOUNDERS_MIN} machines, each once; leave it out for one machine")]
+    /// There are too few initial members, or duplicates.
+    #[error("--founders needs at least {FOUNDERS_MIN} distinct hosts; omit it for a single machine")]
     Founders,
-    /// The folder has no name that can stand in settings.
-    #[error("{} cannot be named in settings: choose another folder", .0.display())]
+    /// The directory path is not valid UTF-8, so it cannot appear in the settings.
+    #[error("the path {} is not valid UTF-8; choose another directory", .0.display())]
     Name(PathBuf),
-    /// The present folder is gone.
-    #[error("the folder has no path")]
+    /// The current directory no longer exists.
+    #[error("failed to resolve the absolute path of the directory")]
     Path(#[source] io::Error),
-    /// No token can be made, or nothing can be printed.
+    /// Token generation or printing failed.
     #[error(transparent)]
     Ctl(#[from] CtlError),
 }
 
 /// A machine with a node and an edge.
 struct Machine {
-    /// Folder into which the files are written, and the one in which the programs find them.
+    /// The directory into which the files are written, and the one from which the processes read them.
     folder: PathBuf,
     home: PathBuf,
-    /// Addresses at which the node listens, and at which others reach it.
+    /// The node's listen address and advertised address.
     listen: String,
     advertise: String,
 }
 
 /// Values that are the same on all machines.
 struct Shared {
-    /// Addresses of all nodes, as a list of TOML.
+    /// Addresses of all nodes, as a TOML array.
     nodes: String,
     public_uri: String,
     token: String,
     password: String,
 }
 
-/// Writes the files, saves a profile for `banyan ctl`, and prints what to type next.
+/// Writes the files, saves a profile for `banyan ctl`, and prints the next steps.
 ///
 /// # Errors
 /// [`InitError`]. Existing files are never replaced.
@@ -119,7 +122,7 @@ pub fn run(arguments: &Arguments) -> Result<(), InitError> {
     } else {
         arguments.founders.clone()
     };
-    // The first one is the name for others. One machine alone may have none that devices know.
+    // The first host is the public name. A single machine may have no name that devices can resolve.
     let public_uri = match arguments.hosts.first().or(arguments.founders.first()) {
         Some(host) => format!("https://{}", address(host, HTTPS_PORT)),
         None => format!("http://{LOCAL_EDGE}"),
@@ -144,7 +147,8 @@ pub fn run(arguments: &Arguments) -> Result<(), InitError> {
     output::print(guide).map_err(|error| CtlError::Print(error).into())
 }
 
-/// Saves the options of `banyan ctl` and of the commands for data. Returns the option that they still need, if any.
+/// Saves a profile for `banyan ctl` and the data commands. Returns the `--profile` option that those commands need, if
+/// any.
 fn save_profile(folder: &Path, first: &Machine, founder: Option<&String>) -> String {
     let at = |name: &str| Some(first.folder.join(name));
     let profile = Profile {
@@ -167,7 +171,7 @@ fn save_profile(folder: &Path, first: &Machine, founder: Option<&String>) -> Str
         Ok((name, false)) => format!(" --profile {name}"),
         Err(error) => {
             let why = exit_reason::sentence(&error);
-            output::note(format_args!("the next commands need options, because no profile is saved: {why}"));
+            output::note(format_args!("failed to save a profile, so the next commands need connection options: {why}"));
             String::new()
         }
     }
@@ -195,7 +199,7 @@ impl Arguments {
 }
 
 impl Machine {
-    /// Returns the settings of the node and the edge, the user of the console, and the token of the administrator.
+    /// Returns the node and edge settings, the console's user file, and the administrator token.
     fn files(&self, shared: &Shared) -> Result<Vec<NewFile>, InitError> {
         let data = if self.home == Path::new(SERVICE_SETTINGS) {
             SERVICE_DATA.into()
@@ -212,7 +216,7 @@ impl Machine {
             advertise = self.advertise,
             founders = shared.nodes,
         );
-        // The package for services has this file.
+        // The service package provides this file.
         let has_roots = self.home == Path::new(SERVICE_SETTINGS) || Path::new(PUBLIC_ROOTS).exists();
         let trusted = format!("{}trusted = \"{PUBLIC_ROOTS}\"", if has_roots { "" } else { "#" });
         let edge = format!(
@@ -240,7 +244,7 @@ fn address(host: &str, port: u16) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
-/// Returns a path as it stands between the quotes of a TOML string, which takes the escapes of JSON.
+/// Escapes a path for a quoted TOML string, which accepts JSON escapes.
 fn quoted(path: &Path) -> Result<String, InitError> {
     let text = path.to_str().ok_or_else(|| InitError::Name(path.to_owned()))?;
     let string = Value::from(text).to_string();

@@ -1,7 +1,7 @@
 //! `banyan ctl keys`: the root keys of M2M nodes.
 //!
-//! A secret passes through here in two directions only: out of a sealed file into the cluster, and out of the cluster
-//! into a file that only its owner may read. It is printed only if the operator names standard output as the
+//! Secrets pass through this module in only two directions: from a sealed file into the cluster, and from the cluster
+//! into a file that only its owner can read. A secret is printed only if the operator chooses standard output as the
 //! destination.
 
 use crate::{
@@ -26,33 +26,33 @@ use std::{
 };
 use zeroize::Zeroizing;
 
-/// Number of keys in one request: each is synced to the audit log twice, and the request must finish within a minute.
+/// Number of keys per request. Each key is synced to the audit log twice, and the request must finish within a minute.
 const BATCH: usize = 200;
-/// Number of nodes in one answer.
+/// Number of M2M nodes per response.
 const PAGE: u32 = 500;
-/// Source of the requests, as the audit log names it.
+/// The request source recorded in the audit log.
 pub(crate) const SOURCE: &str = "ctl";
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Command {
-    /// Import the keys of a sealed file into the cluster. Existing keys are kept; exit with 1 if a key was refused
+    /// Import the keys from a sealed file. Existing keys are kept; exits with 1 if any key is rejected
     Import {
-        /// Sealed file, as made by `banyan ctl keys seal`
+        /// Sealed file, created by `banyan ctl keys seal`
         file: PathBuf,
-        /// File with the transfer key: 32 octets in hexadecimal digits or Base64
+        /// File with the transfer key: 32 bytes in hexadecimal or Base64
         #[arg(long, value_name = "FILE")]
         transfer_key: PathBuf,
         #[command(flatten)]
         node: NodeArguments,
     },
-    /// Seal a file of keys for transport. It has one JSON object on each line: node, index, kmr; optionally expires,
-    /// scl_id, alias
+    /// Encrypt a key file for transport. The file has one JSON object per line, with node, index, kmr, and optionally
+    /// expires, scl_id, alias
     Seal {
-        /// File with the keys in plain text
+        /// File with the plaintext keys
         plain: PathBuf,
         /// Sealed file to write; must not exist
         out: PathBuf,
-        /// File with the transfer key: 32 octets in hexadecimal digits or Base64
+        /// File with the transfer key: 32 bytes in hexadecimal or Base64
         #[arg(long, value_name = "FILE")]
         transfer_key: PathBuf,
     },
@@ -63,29 +63,29 @@ pub(crate) enum Command {
     },
     /// Show the keys and service connections of an M2M node
     Show {
-        /// Id of the M2M node, 32 hexadecimal digits
+        /// ID of the M2M node, 32 hexadecimal digits
         #[arg(value_parser = m2m_node)]
         m2m_node: M2mNodeId,
         #[command(flatten)]
         node: NodeArguments,
     },
-    /// Create another root key for an M2M node, to be installed there. Its first use retires the older keys
+    /// Create a new root key to install on an M2M node. Its first use retires the older keys
     Rotate {
-        /// Id of the M2M node, 32 hexadecimal digits
+        /// ID of the M2M node, 32 hexadecimal digits
         #[arg(value_parser = m2m_node)]
         m2m_node: M2mNodeId,
-        /// File for the key; must not exist, only its owner may read it. `-` is standard output
+        /// File to write the key to, readable only by its owner; must not exist. `-` is standard output
         #[arg(long, value_name = "FILE")]
         out: PathBuf,
         #[command(flatten)]
         node: NodeArguments,
     },
-    /// Revoke one root key or all keys of an M2M node, and end every session made with them
+    /// Revoke one or all root keys of an M2M node, and close every session that uses them
     Revoke {
-        /// Id of the M2M node, 32 hexadecimal digits
+        /// ID of the M2M node, 32 hexadecimal digits
         #[arg(value_parser = m2m_node)]
         m2m_node: M2mNodeId,
-        /// Index of the root key. Without it all keys are revoked, and the node cannot bootstrap until a key is
+        /// Index of the root key. If omitted, all keys are revoked, and the M2M node cannot bootstrap until a key is
         /// imported for it
         #[arg(long, value_name = "INDEX")]
         index: Option<u32>,
@@ -191,7 +191,7 @@ fn seal(plain: &Path, out: &Path, key: &Path) -> Result<(), CtlError> {
     let count = Keys::read(&lines).map_err(unusable)?.0.len();
     let sealed = sealed::seal(&lines, &key).map_err(unusable)?;
     write(create(out)?, out, &sealed)?;
-    print(format_args!("{count} keys are sealed in {}\n", out.display())).map_err(CtlError::Print)
+    print(format_args!("sealed {count} keys in {}\n", out.display())).map_err(CtlError::Print)
 }
 
 async fn import(file: &Path, key: &Path, node: &NodeArguments) -> Result<(), CtlError> {
@@ -217,7 +217,7 @@ async fn import(file: &Path, key: &Path, node: &NodeArguments) -> Result<(), Ctl
             why,
         }));
     }
-    let sum = format!("{} taken, {} refused\n", keys.0.len() - refused.len(), refused.len());
+    let sum = format!("{} imported, {} rejected\n", keys.0.len() - refused.len(), refused.len());
     if refused.is_empty() {
         return print(sum).map_err(CtlError::Print);
     }
@@ -242,7 +242,7 @@ async fn all(node: &NodeArguments) -> Result<Vec<ListedNode>, CtlError> {
 }
 
 async fn rotate(m2m_node: M2mNodeId, out: &Path, node: &NodeArguments) -> Result<(), CtlError> {
-    // The file comes first: without a place to store the key, none is created.
+    // Create the file first, so that no key is issued that cannot be saved.
     let to_stdout = out == Path::new("-");
     let file = if to_stdout { None } else { Some(create(out)?) };
     let rotated = rotated(m2m_node, node).await;
@@ -258,7 +258,7 @@ async fn rotate(m2m_node: M2mNodeId, out: &Path, node: &NodeArguments) -> Result
     match file {
         Some(file) => {
             write(file, out, &line)?;
-            print(format_args!("root key {index} of {m2m_node} is in {}\n", out.display()))
+            print(format_args!("wrote root key {index} of {m2m_node} to {}\n", out.display()))
                 .map_err(CtlError::Print)
         }
         None => {

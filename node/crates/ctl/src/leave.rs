@@ -1,8 +1,8 @@
 //! `banyan ctl node leave`: the last members of a StatefulSet leave together, before their pods are deleted.
 //!
-//! Each poll sends the leave request to the directory's leader again. That changes nothing for members that are already
-//! leaving, marks members that came back meanwhile, and returns how much is left. So the command keeps no state and can
-//! be repeated.
+//! Each poll resends the leave request to the metadata group's leader. The request has no effect on members that are
+//! already leaving, marks members that have returned in the meantime, and returns the remaining work. The command is
+//! therefore stateless and can be repeated.
 
 use crate::{CtlError, NodeArguments, place, progress::Progress};
 use banyan_client::TransportError;
@@ -12,10 +12,10 @@ use std::{net::SocketAddr, time::Duration};
 use tokio::time::{Instant, sleep};
 use tonic::Code;
 
-/// Interval between two polls, each of which asks every member.
+/// Polling interval; each poll queries every member.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// An address whose first host name ends in a number: `banyan-node-3.peers:7000`.
+/// An address whose first DNS label ends in a number: `banyan-node-3.peers:7000`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct OrdinalAddress {
     before: String,
@@ -26,7 +26,7 @@ pub(crate) struct OrdinalAddress {
 /// Parses an address.
 pub(crate) fn ordinal_address(address: &str) -> Result<OrdinalAddress, String> {
     let wrong =
-        || "must be a host:port whose first name ends in a number, as banyan-node-3.peers:7000".to_owned();
+        || "must be a host:port whose first label ends in a number, such as banyan-node-3.peers:7000".to_owned();
     if !address.contains(':') || address.parse::<SocketAddr>().is_ok() {
         return Err(wrong());
     }
@@ -37,7 +37,7 @@ pub(crate) fn ordinal_address(address: &str) -> Result<OrdinalAddress, String> {
 }
 
 impl OrdinalAddress {
-    /// True if an address is this one, or differs from it by a higher number only.
+    /// Returns true if `address` equals this address, or differs from it only by a higher ordinal.
     fn begins(&self, address: &str) -> bool {
         ordinal_address(address).is_ok_and(|other| {
             other.before == self.before && other.after == self.after && other.number >= self.number
@@ -45,7 +45,8 @@ impl OrdinalAddress {
     }
 }
 
-/// Makes the members from an address on leave, and returns them when they are empty; returns none if there are none.
+/// Makes the member at `from` and all members with higher ordinals leave, and returns them once they are drained. The
+/// list is empty if no member matches.
 pub(crate) async fn leave(
     from: &OrdinalAddress,
     within: Duration,
@@ -60,8 +61,8 @@ pub(crate) async fn leave(
             Ok((members, 0)) => return Ok(members.clone()),
             Ok((members, remaining)) if last != Some(*remaining) => {
                 let steps_left = u64::from(*remaining);
-                let what = || Progress::of_steps(format!("emptying {} members", members.len()), steps_left);
-                let line = format!("{steps_left} replicas and votes left at {} members", members.len());
+                let what = || Progress::of_steps(format!("draining {} members", members.len()), steps_left);
+                let line = format!("{steps_left} replicas and votes left on {} members", members.len());
                 bar.get_or_insert_with(what).left(steps_left, &line);
                 last = Some(*remaining);
             }
@@ -80,8 +81,8 @@ pub(crate) async fn leave(
     }
 }
 
-/// Marks the members from an address on as leaving; returns them and the number of replicas and votes that they still
-/// have.
+/// Marks the members starting at `from` as leaving. Returns them, and the number of replicas and votes that they still
+/// hold.
 async fn poll(from: &OrdinalAddress, node: &NodeArguments) -> Result<(Vec<NodeInfo>, u32), CtlError> {
     let mut members = place::directory(node).await?.members;
     members.retain(|member| from.begins(&member.address));
@@ -93,7 +94,7 @@ async fn poll(from: &OrdinalAddress, node: &NodeArguments) -> Result<(Vec<NodeIn
     Ok((members, answer.remaining))
 }
 
-/// True if the same request may succeed later.
+/// Returns true if a retry may succeed.
 fn is_transient(error: &CtlError) -> bool {
     match error {
         CtlError::Timeout(_)
@@ -111,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_means_itself_and_all_with_a_higher_number() {
+    fn an_address_matches_itself_and_all_higher_ordinals() {
         let from = ordinal_address("banyan-node-3.peers.scl:7000").expect("it has a number");
         for (address, leaves) in [
             ("banyan-node-2.peers.scl:7000", false),

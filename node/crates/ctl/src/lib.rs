@@ -1,6 +1,6 @@
-//! The operator's command line, `banyan ctl`: asks nodes over their gRPC ports and prints the answers as a table or as
-//! JSON. [`init`] writes all files for a machine, [`certs`] only certificates, and [`secrets`] makes them Secrets of
-//! Kubernetes. [`profile`] saves options.
+//! The operator's command line, `banyan ctl`: queries nodes over gRPC and prints the responses as tables or JSON.
+//! [`init`] writes all files for a machine, [`certs`] writes only certificates, and [`secrets`] creates Kubernetes
+//! Secrets. [`profile`] saves options.
 
 mod backup;
 mod campaign;
@@ -52,11 +52,11 @@ use std::{error::Error, io, path::PathBuf, time::Duration};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Status, transport::Channel};
 
-/// Time limit for a question; a step-down adds its own deadline.
+/// RPC timeout; a step-down adds its own deadline.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// Pause between two attempts to connect.
+/// Delay between connection attempts.
 const CONNECT_PAUSE: Duration = Duration::from_millis(250);
-/// Time limit for a question about keys: a node allows itself a minute.
+/// Timeout for key requests; the node's own timeout is one minute.
 const KEYS_TIMEOUT: Duration = Duration::from_secs(70);
 
 /// Options of `banyan ctl`.
@@ -65,7 +65,7 @@ pub struct Arguments {
     /// Output format
     #[arg(long, short, global = true, value_enum, default_value_t, value_name = "FORMAT")]
     output: Output,
-    /// Saved options, as `banyan profile ls` lists them
+    /// Profile with saved options; see `banyan profile ls`
     #[arg(long = "profile", env = "BANYAN_PROFILE", global = true, value_name = "NAME")]
     _profile: Option<String>,
     #[command(flatten)]
@@ -74,8 +74,8 @@ pub struct Arguments {
     command: Command,
 }
 
-/// The options of [`NodeArguments`], so that they may stand before the subcommand, too. clap passes their values on to the
-/// subcommand's options of the same name.
+/// Duplicates the options of [`NodeArguments`], so that they can also appear before the subcommand. clap passes their
+/// values on to the subcommand's options of the same name.
 #[derive(Args, Debug)]
 struct EarlyOptions {
     #[arg(long, global = true, hide = true, value_parser = address)]
@@ -91,7 +91,7 @@ struct EarlyOptions {
 }
 
 impl Arguments {
-    /// Returns true if the output, and so the reason of a failure, is JSON.
+    /// Returns true if the output, including errors, is JSON.
     pub fn prints_json(&self) -> bool {
         matches!(self.output, Output::Json)
     }
@@ -103,50 +103,50 @@ enum Command {
     ///
     /// Example: banyan ctl status -o json | jq '.groups[] | select(.state == "leaderless")'
     Status {
-        /// Ask only this node: its own state, its groups and its storage
+        /// Query only this node, for its own state, groups and storage
         #[arg(long)]
         here: bool,
-        /// Exit with 3 if a member does not answer, and name it
+        /// Exit with 3 and list the unresponsive members, if there are any
         #[arg(long, conflicts_with = "here")]
         expect_all: bool,
-        /// List all members and groups, not only the first hundred of each that need a hand
+        /// List all members and groups; by default, each table shows 100 rows, starting with those that need attention
         #[arg(long, conflicts_with = "here")]
         all: bool,
         #[command(flatten)]
         node: NodeArguments,
     },
-    /// Show members, shards, leaders, rates, latencies, queues, moves and deliveries live, in full screen
+    /// Show a live, full-screen view of members, shards, leaders, rates, latencies, queues, moves and deliveries
     ///
-    /// `?` lists the keys, `q` quits. Without a terminal it prints the current state once and exits.
+    /// Press `?` for the key bindings and `q` to quit. Without a terminal, prints the current state once and exits.
     ///
     /// Example: banyan ctl top --node node-0:7000 node-1:7000
     #[command(verbatim_doc_comment)]
     Top(top::Top),
-    /// List the edges, with their connections and the requests of the last minute
+    /// List the edges, with their connections and their requests in the last minute
     ///
-    /// An edge whose setting `egress.slots` is 0 is not in the list.
+    /// Edges with `egress.slots` set to 0 are not listed.
     Edges {
         #[command(flatten)]
         node: NodeArguments,
     },
-    /// Make a node hand over its leaderships, before it is stopped
+    /// Transfer a node's leaderships to other members, before stopping it
     StepDown {
         #[command(flatten)]
         node: NodeArguments,
-        /// Time limit for the hand-over, in milliseconds
+        /// Timeout for the leadership transfers, in milliseconds
         #[arg(long, default_value_t = 5_000, value_name = "MILLISECONDS")]
         deadline_ms: u32,
     },
-    /// Move, split and re-lead shards
+    /// Move, split and merge shards, and transfer their leadership
     #[command(subcommand)]
     Shard(place::ShardCommand),
     /// Drain, replace and remove members
     #[command(subcommand)]
     Node(place::NodeCommand),
-    /// Recover a cluster that has permanently lost a majority (may lose acknowledged writes)
+    /// Recover a cluster that has permanently lost its quorum (may lose acknowledged writes)
     ///
-    /// Without `--lost` it changes nothing: it reports which groups have no majority, what is left of each and what may
-    /// be lost. With `--lost` it reports the same and asks for confirmation before it acts.
+    /// Without `--lost`, this is a dry run: it reports which groups have no quorum, what remains of each, and
+    /// what may be lost. With `--lost`, it prints the same report and asks for confirmation before it acts.
     ///
     /// Example: banyan ctl recover --lost node-1:7000 --lost node-2:7000 --node node-0:7000
     #[command(verbatim_doc_comment)]
@@ -160,41 +160,41 @@ enum Command {
     /// Manage the bearer tokens of applications
     #[command(subcommand)]
     Token(token::Command),
-    /// List the requests stored for unreachable SCLs, by SCL and requestingEntity
+    /// List the store-and-forward requests for unreachable SCLs, by SCL and requestingEntity
     Saf {
         #[command(flatten)]
         node: NodeArguments,
     },
-    /// Show managed devices, and execute their commands
+    /// Manage devices and execute commands on them
     #[command(subcommand)]
     Device(device::Command),
-    /// Execute a command on a whole group of devices, in stages, until too many fail
+    /// Execute a command on a group of devices in stages, and stop if too many fail
     #[command(subcommand)]
     Campaign(campaign::Command),
-    /// Test the whole path through an edge: register an application, write, read, discover, and clean up
+    /// Run an end-to-end test through an edge: register an application, write, read, discover, and clean up
     ///
     /// Example: banyan ctl check --edge https://nscl.example.com:8443
     Check(check::Check),
-    /// Show whether an entity may access a resource, and which accessRight decides that; exit with 1 if it may not
+    /// Show whether an entity may access a resource, and which accessRight applies; exits with 1 if access is denied
     ///
     /// Example: banyan ctl explain --from meterReader --method retrieve /m2m/applications/heating/containers/DATA
     Explain(explain::Explain),
-    /// Copy the state of the whole cluster into a folder or an object store, while the cluster serves
+    /// Back up the running cluster to a directory or an object store
     ///
-    /// For `s3://bucket/prefix` the usual variables give credentials and endpoint: AWS_ACCESS_KEY_ID,
-    /// AWS_SECRET_ACCESS_KEY, AWS_REGION, and AWS_ENDPOINT_URL for a store that is not Amazon's.
+    /// For `s3://bucket/prefix`, the usual environment variables set the credentials and endpoint:
+    /// AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION, and AWS_ENDPOINT_URL for other S3-compatible stores.
     ///
     /// Example: banyan ctl backup s3://backups/monday --node node-0:7000
     #[command(verbatim_doc_comment)]
     Backup {
-        /// Folder (created if missing) or s3://bucket/prefix; must not hold a backup yet
+        /// Directory (created if missing) or s3://bucket/prefix; must not already contain a backup
         place: PathBuf,
         #[command(flatten)]
         node: NodeArguments,
     },
-    /// Check that a backup is complete and undamaged; exit with 1 if it is not
+    /// Verify that a backup is complete and intact; exits with 1 if it is not
     Verify {
-        /// Folder or s3://bucket/prefix
+        /// Directory or s3://bucket/prefix
         place: PathBuf,
     },
 }
@@ -204,7 +204,7 @@ struct NodeArguments {
     /// Address of the node's gRPC port, host:port
     #[arg(long, env = "BANYAN_NODE", default_value = "127.0.0.1:7000", value_name = "HOST:PORT", value_parser = address)]
     node: String,
-    /// Seconds to keep trying to connect, from the start of the command; 0 tries once
+    /// Seconds to retry connecting, counted from the start of the command; 0 disables retries
     #[arg(long, env = "BANYAN_CONNECT_SECONDS", default_value_t = 0, value_name = "SECONDS")]
     connect_seconds: u32,
     #[arg(skip = Instant::now())]
@@ -213,15 +213,15 @@ struct NodeArguments {
     tls: TlsArguments,
 }
 
-/// Refuses an empty address, as a script has it whose variable is not set.
+/// Rejects an empty address, which typically comes from an unset variable in a script.
 fn address(text: &str) -> Result<String, &'static str> {
     match text.trim() {
-        "" => Err("--node or BANYAN_NODE must be host:port, as node-0:7000"),
+        "" => Err("--node or BANYAN_NODE must be host:port, such as node-0:7000"),
         address => Ok(address.to_owned()),
     }
 }
 
-/// Options for TLS between the command and nodes.
+/// TLS options for connections to nodes.
 #[derive(Args, Clone, Debug, Default)]
 struct TlsArguments {
     /// CA certificates of the cluster, PEM; without --ca, --certificate and --key the connection is not encrypted
@@ -260,25 +260,25 @@ pub enum CtlError {
     },
     /// The node expects TLS, and the command has no certificates.
     #[error(
-        "{0} expects TLS: give --ca, --certificate and --key, set BANYAN_CA, BANYAN_CERTIFICATE and BANYAN_KEY, or use a --profile that has them"
+        "{0} requires TLS: pass --ca, --certificate and --key, set BANYAN_CA, BANYAN_CERTIFICATE and BANYAN_KEY, or use a --profile that has them"
     )]
     TlsExpected(String),
-    /// The node does not encrypt its port, and the command has certificates.
+    /// The node does not use TLS, but the command has certificates.
     #[error(
-        "{0} does not use TLS: leave out --ca, --certificate and --key, and unset BANYAN_CA, BANYAN_CERTIFICATE and BANYAN_KEY; --profile '' uses no saved ones"
+        "{0} does not use TLS: omit --ca, --certificate and --key, and unset BANYAN_CA, BANYAN_CERTIFICATE and BANYAN_KEY; --profile '' ignores saved options"
     )]
     PlaintextExpected(String),
-    /// The node refused the request.
-    #[error("{node} refuses: {}: {}", status.code(), status.message())]
+    /// The node rejected the request.
+    #[error("{node} rejected the request: {}: {}", status.code(), status.message())]
     Refused {
         /// The node.
         node: String,
         /// Its status and message.
         status: Box<Status>,
     },
-    /// The connection broke before the answer came.
+    /// The connection was lost before the response arrived.
     #[error(
-        "the connection to {node} broke before it answered, so the command may have been carried out: `banyan ctl status` shows it"
+        "lost the connection to {node} before it responded, so the command may have been executed; check `banyan ctl status`"
     )]
     Unanswered {
         /// The node.
@@ -287,23 +287,23 @@ pub enum CtlError {
         #[source]
         source: Box<Status>,
     },
-    /// The node does not answer in time.
-    #[error("{0} does not answer in time")]
+    /// The request to the node timed out.
+    #[error("request to {0} timed out")]
     Timeout(String),
-    /// Members that do not answer although all of them should.
-    #[error("members that do not answer: {}", .0.join(", "))]
+    /// Some members did not respond, although all were expected to.
+    #[error("unresponsive members: {}", .0.join(", "))]
     Missing(Vec<String>),
     /// The node is still a leader after the step-down.
     #[error("the node still leads {0} groups")]
     StillLeads(usize),
-    /// Members that do not answer, so that their part is missing in the output.
-    #[error("{0} members do not answer: what they lead is not in the list")]
+    /// Some members did not respond, so the output is incomplete.
+    #[error("{0} members did not respond; the list omits the shards that they lead")]
     Silent(usize),
-    /// The answer does not match the question: the node runs another release.
-    #[error("{0} answers something else than was asked")]
+    /// The response does not match the request, because the node runs another release.
+    #[error("unexpected response from {0}; it may run a different release")]
     Unexpected(String),
     /// A file cannot be read or written.
-    #[error("{} cannot be used", file.display())]
+    #[error("failed to access {}", file.display())]
     File {
         /// The file.
         file: PathBuf,
@@ -312,7 +312,7 @@ pub enum CtlError {
         source: io::Error,
     },
     /// The content of a key file is invalid.
-    #[error("{} cannot be used", file.display())]
+    #[error("cannot use {}", file.display())]
     Keys {
         /// The file.
         file: PathBuf,
@@ -320,37 +320,37 @@ pub enum CtlError {
         #[source]
         source: FileError,
     },
-    /// The cluster refused some keys of an import.
-    #[error("{0} keys were refused")]
+    /// The cluster rejected some keys of an import.
+    #[error("{0} keys were rejected")]
     NotTaken(usize),
     /// The cluster does not know this M2M node.
-    #[error("there is no M2M node {0}")]
+    #[error("M2M node {0} not found")]
     NoSuchNode(String),
-    /// No member has this number or address.
-    #[error("there is no member {0}: `banyan ctl status` shows their numbers and addresses")]
+    /// No member has this ID or address.
+    #[error("member {0} not found; `banyan ctl status` lists the member IDs and addresses")]
     NoSuchMember(String),
-    /// The requested placement is not possible.
-    #[error("refused: {0}")]
+    /// The requested placement or operation is not possible.
+    #[error("rejected: {0}")]
     NotPlaced(String),
-    /// The directory has no leader, so that no placement can be changed.
-    #[error("refused: nobody leads the directory: a majority of its voters is needed")]
+    /// The metadata group has no leader, so placement cannot change.
+    #[error("rejected: the metadata group has no leader; it needs a quorum of its voters")]
     Leaderless,
-    /// The directory had no leader until the wait was over.
+    /// The metadata group had no leader until the wait timed out.
     #[error(
-        "not done: nobody leads the directory, a majority of its voters is needed; then give the command again"
+        "not done: the metadata group has no leader; restore a quorum of its voters, then run the command again"
     )]
     NotLeft,
-    /// The change is recorded and continues, but was not done when the wait was over.
-    #[error("not done yet, but it goes on: {0}")]
+    /// The change is recorded and still in progress, but the wait timed out.
+    #[error("not done yet, continuing in the background: {0}")]
     NotDone(String),
-    /// The node does not know the cluster's settings yet, and so not the path of sclBase.
-    #[error("{0} has not heard of a cluster yet")]
+    /// The node does not have the cluster's settings yet, including the path of sclBase.
+    #[error("{0} has not joined a cluster yet")]
     NotFounded(String),
     /// A group has no leader.
-    #[error("no member leads group {0}")]
+    #[error("group {0} has no leader")]
     NoLeader(u64),
-    /// The copy of a group broke off.
-    #[error("the copy of group {group} from {node} broke off: {why}")]
+    /// The copy of a group was interrupted.
+    #[error("failed to copy group {group} from {node}: {why}")]
     Broken {
         /// The group.
         group: u64,
@@ -360,71 +360,71 @@ pub enum CtlError {
         why: String,
     },
     /// The shard map or the cluster changed during the backup.
-    #[error("the shards were changed meanwhile, or it is another cluster: make the backup again")]
+    #[error("the shard map or the cluster ID changed during the backup; run the backup again")]
     ShardsChanged,
     /// The address of a backup is invalid.
-    #[error("no backup")]
+    #[error("cannot access the backup")]
     Place(#[from] banyan_backup::PlaceError),
     /// A backup cannot be written.
-    #[error("no backup was made")]
+    #[error("failed to create the backup")]
     Backup(#[from] banyan_backup::WriteError),
     /// The backup cannot be opened.
-    #[error("no backup")]
+    #[error("failed to open the backup")]
     NoBackup(#[from] banyan_backup::OpenError),
-    /// Files of the backup are missing or damaged.
-    #[error("{0} files of the backup are missing or damaged: it cannot be restored")]
+    /// Backup files are missing or corrupt.
+    #[error("{0} backup files are missing or corrupt; the backup cannot be restored")]
     Faults(usize),
     /// The address is invalid or belongs to another SCL.
     #[error("{0} is not below the sclBase of this SCL")]
     Elsewhere(String),
-    /// The explained request would be refused.
-    #[error("the request would be refused with {0}")]
+    /// The explained request would be rejected.
+    #[error("the request would be rejected with {0}")]
     NotAllowed(String),
     /// The profiles cannot be used.
     #[error(transparent)]
     Profile(#[from] profile::ProfileError),
     /// A step of `banyan ctl check` failed.
-    #[error("failed to {step}: look at {look}")]
+    #[error("failed to {step}; check {look}")]
     Check {
         /// The step.
         step: &'static str,
-        /// A hint where to look for the cause.
+        /// A hint on what to check.
         look: &'static str,
         /// The failure itself.
         #[source]
         source: Box<CtlError>,
     },
     /// The CA certificates for the edge cannot be used.
-    #[error("the edge's certificate cannot be checked")]
+    #[error("failed to set up TLS for the connection to the edge")]
     EdgeCa(#[source] TlsError),
-    /// The name of the SCL makes no valid address.
-    #[error("{0} cannot be asked for")]
+    /// The SCL's path does not form a valid URL.
+    #[error("cannot build a valid request for {0}")]
     EdgeAddress(String),
-    /// The edge does not answer.
-    #[error("the edge does not answer")]
+    /// The edge did not respond.
+    #[error("no response from the edge")]
     EdgeSilent(#[source] SendError),
-    /// The edge answered with an error, or with something that a working SCL does not answer.
-    #[error("the edge answered {status}: {said}")]
+    /// The edge returned an error, or a response that a working SCL would not return.
+    #[error("the edge returned {status}: {said}")]
     EdgeAnswered {
         /// The HTTP status.
         status: u16,
         /// The body.
         said: String,
     },
-    /// The operating system gives no random numbers.
-    #[error("no random numbers can be drawn")]
+    /// The operating system's random number generator failed.
+    #[error("failed to generate random numbers")]
     Random,
     /// The terminal cannot show a live view.
-    #[error("the terminal cannot be used: --once prints what there is as text")]
+    #[error("cannot use the terminal; pass --once to print the current state as text")]
     Terminal(#[source] io::Error),
     /// Standard output cannot be written.
-    #[error("the answer cannot be printed")]
+    #[error("failed to write to standard output")]
     Print(#[source] io::Error),
 }
 
 impl CtlError {
-    /// Returns the exit code of the process: 3 if a node or member does not answer, 4 if the request was refused, 5 if
-    /// the change continues but was not done when the wait was over, else 1.
+    /// Returns the process exit code: 3 if a node or member did not respond, 4 if the request was rejected, 5 if the
+    /// change is still in progress after the wait, and 1 otherwise.
     pub fn exit_code(&self) -> u8 {
         match self {
             CtlError::Check { source, .. } => source.exit_code(),
@@ -441,7 +441,7 @@ impl CtlError {
     }
 }
 
-/// Runs the command and prints the answer.
+/// Runs the command and prints the result.
 ///
 /// # Errors
 /// [`CtlError`].
@@ -496,7 +496,7 @@ async fn ask_and_print(arguments: Arguments) -> Result<(), CtlError> {
 }
 
 impl NodeArguments {
-    /// The same options for another node.
+    /// Returns the same options for another node.
     fn at(&self, address: &str) -> NodeArguments {
         NodeArguments { node: address.to_owned(), ..self.clone() }
     }
@@ -514,7 +514,7 @@ impl NodeArguments {
         self.within(TIMEOUT, async |mut admin| admin.status(request).await).await
     }
 
-    /// Returns the id and the path of the SCL.
+    /// Returns the SCL's ID and base path.
     async fn scl(&self) -> Result<Scl, CtlError> {
         let settings = self.ask(TIMEOUT, None).await?.directory.and_then(|directory| directory.settings);
         let settings = settings.ok_or_else(|| CtlError::NotFounded(self.node.clone()))?;
@@ -526,7 +526,7 @@ impl NodeArguments {
         })
     }
 
-    /// Returns the answer of the keys' group.
+    /// Sends a request to the key group and returns the response.
     async fn keys(&self, kind: keys_question::Kind) -> Result<Option<keys_answer::Kind>, CtlError> {
         let question = KeysQuestion { kind: Some(kind) };
         Ok(self.within(KEYS_TIMEOUT, async |mut admin| admin.keys(question).await).await?.kind)
@@ -540,7 +540,7 @@ impl NodeArguments {
         self.ask_by(wait, async |channel| question(admin(channel)).await).await
     }
 
-    /// Asks over a new connection.
+    /// Sends an RPC over a new connection.
     async fn ask_by<T>(
         &self,
         wait: Duration,
@@ -556,7 +556,7 @@ impl NodeArguments {
         timeout(wait + self.patience(), exchange).await.map_err(|_| CtlError::Timeout(self.node.clone()))?
     }
 
-    /// Time that is left to connect.
+    /// Returns the remaining time for connection attempts.
     fn patience(&self) -> Duration {
         Duration::from_secs(self.connect_seconds.into()).saturating_sub(self.start.elapsed())
     }
@@ -582,7 +582,7 @@ impl NodeArguments {
     fn refused(&self, status: Status) -> CtlError {
         let node = self.node.clone();
         let source = Box::new(status);
-        // A status from the node has no source; one that tonic makes of a broken connection has.
+        // A status sent by the node has no source, unlike a status that tonic creates for a broken connection.
         if source.source().is_some() {
             CtlError::Unanswered { node, source }
         } else {

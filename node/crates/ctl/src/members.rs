@@ -1,4 +1,4 @@
-//! All members of the cluster, asked at once: each reports its own state and that of the groups that it leads.
+//! Queries all cluster members concurrently. Each reports its own state and that of the groups that it leads.
 
 use crate::{CtlError, NodeArguments, TIMEOUT};
 use banyan_client::cluster;
@@ -6,17 +6,17 @@ use banyan_proto::v1::{DirectoryState, NodeStatus};
 use std::collections::{BTreeSet, HashMap};
 use tokio::task::JoinSet;
 
-/// The members of the cluster and the latest answer of each.
+/// The cluster members and the latest response from each.
 pub(crate) struct Members<'a> {
     node: &'a NodeArguments,
     addresses: BTreeSet<String>,
     pub(crate) answers: Vec<NodeStatus>,
-    /// The newest one that a member has sent.
+    /// The newest cluster metadata that any member has sent.
     directory: Option<DirectoryState>,
 }
 
 impl<'a> Members<'a> {
-    /// Asks a node for the members, then all of them.
+    /// Fetches the member list from one node, then queries all members.
     pub(crate) async fn find(node: &'a NodeArguments) -> Result<Members<'a>, CtlError> {
         let first = node.ask(TIMEOUT, None).await?;
         let known_members = first.directory.as_ref().map(|directory| directory.members.as_slice());
@@ -30,7 +30,7 @@ impl<'a> Members<'a> {
         Ok(members)
     }
 
-    /// Asks all members at once. A member that does not answer counts as leading nothing.
+    /// Queries all members concurrently. An unresponsive member counts as leading no group.
     pub(crate) async fn ask(&mut self) {
         let mut questions = JoinSet::new();
         let request = cluster::status_after(self.directory.as_ref());
@@ -45,18 +45,18 @@ impl<'a> Members<'a> {
         self.directory = cluster::directory(&self.answers).or(self.directory.take());
     }
 
-    /// Returns the newest directory that a member has.
+    /// Returns the newest cluster metadata that any member has.
     pub(crate) fn directory(&self) -> Option<DirectoryState> {
         self.directory.clone()
     }
 
-    /// Returns for each group the address of the member that reports to lead it in the newest term.
+    /// Returns the leader address of each group, taken from the member that reports leadership in the highest term.
     pub(crate) fn leaders(&self) -> HashMap<u64, &str> {
         let leaders = cluster::leaders(&self.answers).into_iter();
         leaders.map(|(group, (_, node))| (group, node.address.as_str())).collect()
     }
 
-    /// Returns the arguments that reach a member.
+    /// Returns the connection options for a member.
     pub(crate) fn at(&self, address: &str) -> NodeArguments {
         self.node.at(address)
     }

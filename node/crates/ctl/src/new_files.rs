@@ -1,4 +1,4 @@
-//! Files that belong together: all of them are written, or none, and existing ones are never replaced.
+//! Writes a set of files, either all or none, and never replaces existing files.
 
 use std::{
     fs::{self, DirBuilder, OpenOptions},
@@ -7,10 +7,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Permissions of a file that everybody may read, and of one with a secret.
+/// Modes of a world-readable file and of a file with a secret.
 pub(crate) const PUBLIC: u32 = 0o644;
 pub(crate) const SECRET: u32 = 0o600;
-/// Permissions of a new folder that services of several users read, and of one with data. The process's umask applies, too.
+/// Modes of a new directory that services of several users read, and of a data directory. The umask also applies.
 pub(crate) const OPEN_FOLDER: u32 = 0o777;
 pub(crate) const PRIVATE_FOLDER: u32 = 0o700;
 
@@ -21,13 +21,13 @@ pub(crate) struct NewFile {
     pub(crate) content: String,
 }
 
-/// Reason why none of the files was written.
+/// Failure to write the files; none of them was kept.
 #[derive(Debug, thiserror::Error)]
 pub enum NewFilesError {
-    /// A file of an earlier run exists.
-    #[error("{} exists: choose another folder, or delete the files there that no program uses any more", .0.display())]
+    /// A file from an earlier run exists.
+    #[error("{} already exists; choose another directory, or delete the files there if they are no longer in use", .0.display())]
     Exists(PathBuf),
-    /// A file or folder cannot be written.
+    /// A file or directory cannot be written.
     #[error("failed to write {}", file.display())]
     Write {
         /// The file.
@@ -38,14 +38,14 @@ pub enum NewFilesError {
     },
 }
 
-/// Writes the files. A folder that is missing gets the permissions `folder_mode`.
+/// Writes the files. Missing directories are created with `folder_mode`.
 pub(crate) fn write(files: &[NewFile], folder_mode: u32) -> Result<(), NewFilesError> {
     if let Some(file) = files.iter().find(|file| file.path.exists()) {
         return Err(NewFilesError::Exists(file.path.clone()));
     }
     for (count, file) in files.iter().enumerate() {
         if let Err(source) = write_one(file, folder_mode) {
-            // Otherwise the next run would find them, and refuse.
+            // Otherwise the next run would fail because the files exist.
             files[..count].iter().for_each(|written| remove(&written.path));
             return Err(NewFilesError::Write { file: file.path.clone(), source });
         }
@@ -64,7 +64,7 @@ fn write_one(file: &NewFile, folder_mode: u32) -> io::Result<()> {
 
 fn remove(file: &Path) {
     if let Err(error) = fs::remove_file(file) {
-        tracing::warn!(file = %file.display(), %error, "a part of what could not be written is left");
+        tracing::warn!(file = %file.display(), %error, "failed to remove a file after a failed write");
     }
 }
 
@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failure_leaves_no_part() {
+    fn a_failure_leaves_no_files_behind() {
         let folder = tempfile::tempdir().unwrap();
         let at = |name: &str| folder.path().join(name);
         let file = |name: &str| NewFile { path: at(name), mode: SECRET, content: "text".to_owned() };

@@ -1,4 +1,4 @@
-//! Output of a command: a table for people, or JSON for programs.
+//! Command output: a table for people, or JSON for scripts.
 
 use crate::CtlError;
 use banyan_program::output;
@@ -8,16 +8,16 @@ use std::io;
 /// Output format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Output {
-    /// Tables for people
+    /// Human-readable tables
     #[default]
     Table,
-    /// One JSON document on standard output; member and cluster numbers as 16 hexadecimal digits, times as in ETSI's
-    /// representations
+    /// One JSON document on standard output, with member and cluster IDs as 16 hexadecimal digits and times in the ETSI
+    /// M2M format
     Json,
 }
 
 impl Output {
-    /// Prints the answer in the chosen format.
+    /// Prints the result in the selected format.
     pub(crate) fn print(self, json: impl Serialize, table: impl FnOnce() -> String) -> Result<(), CtlError> {
         let text = match self {
             Output::Table => table(),

@@ -1,7 +1,7 @@
 //! `banyan ctl shard` and `banyan ctl node`: placement of replicas and leaders, and removal of members.
 //!
-//! The directory's leader records the request and the nodes carry it out; the command polls until that is done. An
-//! interrupted command changes nothing about it: the same command again continues to wait.
+//! The metadata group's leader records the request and the nodes execute it; the command polls until they are done.
+//! Interrupting the command does not cancel the change, and running it again resumes waiting.
 
 use crate::{CtlError, NodeArguments, TIMEOUT, leave, members::Members, output::Output, progress};
 use banyan_program::output::note;
@@ -14,48 +14,49 @@ use serde_json::{Value, json};
 use std::{collections::BTreeSet, time::Duration};
 use tokio::time::{Instant, sleep};
 
-/// Interval between two polls.
+/// Polling interval.
 const LOOK: Duration = Duration::from_millis(200);
-/// A member that does not answer for this long counts as lost.
+/// A member that does not respond within this time counts as lost.
 const LOST_AFTER: Duration = Duration::from_secs(2);
-/// Number of polls for a split whose request was not answered.
+/// Number of polls for a split whose request got no response.
 const SPLIT_LOOKS_MAX: usize = 25;
-/// Limit of redirects and retries: the first member names the directory's leader, which may have changed by then.
+/// Maximum number of redirects and retries. The first member names the metadata group's leader, which may have changed
+/// by then.
 const ASKED_MAX: usize = 50;
 
 /// Shards of the cluster.
 #[derive(Subcommand, Debug)]
 pub(crate) enum ShardCommand {
-    /// Make a member lead a shard whenever it is up, until `release`
+    /// Make a member the shard's leader whenever that member is up, until `release`
     ///
     /// Example: banyan ctl shard transfer 3 node-1:7000
     Transfer {
-        /// Number of the shard, as `banyan ctl status` shows it
+        /// Shard number, as shown by `banyan ctl status`
         shard: u64,
-        /// The member's number or host:port
+        /// Member ID or host:port
         to: String,
         #[command(flatten)]
         wait: Wait,
         #[command(flatten)]
         node: NodeArguments,
     },
-    /// Let the cluster choose this shard's leader again, after a transfer
+    /// Undo `transfer`: let the cluster choose the shard's leader again
     Release {
-        /// Number of the shard
+        /// Shard number
         shard: u64,
         #[command(flatten)]
         node: NodeArguments,
     },
-    /// Split a shard: a new one gets the end of its slots, on the same members
+    /// Split a shard: a new shard on the same members takes over the upper part of its slot range
     ///
-    /// No stored data moves, and requests are answered meanwhile; those for the new shard wait less than a second for
-    /// its first leader. `merge` undoes a split.
+    /// No stored data moves, and the shard keeps serving requests. Requests for the new shard wait less than a second
+    /// for its first leader. `merge` undoes a split.
     ///
     /// Example: banyan ctl shard split 3
     Split {
-        /// Number of the shard, as `banyan ctl status` shows it
+        /// Shard number, as shown by `banyan ctl status`
         shard: u64,
-        /// First slot of the new shard, 16 hexadecimal digits. Default: the middle of the shard's content
+        /// First slot of the new shard, 16 hexadecimal digits. Default: the midpoint of the shard's data
         #[arg(long, value_parser = slot, value_name = "SLOT")]
         at: Option<u64>,
         #[command(flatten)]
@@ -63,14 +64,14 @@ pub(crate) enum ShardCommand {
         #[command(flatten)]
         node: NodeArguments,
     },
-    /// Merge a shard into the one below it, which gets all its slots
+    /// Merge a shard into the shard with the preceding slot range
     ///
-    /// The replicas of the shard first move to the members of the other one, if they are elsewhere. Then requests for its
-    /// slots wait for a moment.
+    /// If necessary, the shard's replicas first move to the members that host the other shard. Requests for its slots
+    /// then pause briefly.
     ///
     /// Example: banyan ctl shard merge 17
     Merge {
-        /// Number of the shard that goes, as `banyan ctl status` shows it
+        /// Number of the shard to merge away, as shown by `banyan ctl status`
         shard: u64,
         #[command(flatten)]
         wait: Wait,
@@ -81,12 +82,12 @@ pub(crate) enum ShardCommand {
     ///
     /// Example: banyan ctl shard move 3 --from node-1:7000 --to node-4:7000
     Move {
-        /// Number of the shard, as `banyan ctl status` shows it
+        /// Shard number, as shown by `banyan ctl status`
         shard: u64,
-        /// Member that has the replica: its number or host:port
+        /// Source member: ID or host:port
         #[arg(long, value_name = "MEMBER")]
         from: String,
-        /// Member that gets the replica: its number or host:port
+        /// Destination member: ID or host:port
         #[arg(long, value_name = "MEMBER")]
         to: String,
         #[command(flatten)]
@@ -99,33 +100,33 @@ pub(crate) enum ShardCommand {
 /// Members of the cluster.
 #[derive(Subcommand, Debug)]
 pub(crate) enum NodeCommand {
-    /// Drain a member: it hands over its leaderships, then its replicas move to other members
+    /// Drain a member: transfer its leaderships, then move its replicas to other members
     ///
     /// Example: banyan ctl node drain node-4:7000
     Drain {
-        /// The member's number or host:port
+        /// Member ID or host:port
         member: String,
         #[command(flatten)]
         wait: Wait,
         #[command(flatten)]
         node: NodeArguments,
     },
-    /// Let a drained member, or one that is being drained, get replicas again
+    /// Let a drained or draining member host replicas again
     Undrain {
-        /// The member's number or host:port
+        /// Member ID or host:port
         member: String,
         #[command(flatten)]
         node: NodeArguments,
     },
-    /// Make members leave together before their machines are removed, as when a StatefulSet is scaled down
+    /// Drain several members together before their machines are removed, as when scaling down a StatefulSet
     ///
-    /// Exits with 0 when they are empty, or if there are none. Then remove the machines; the cluster takes the members
-    /// off its list. An interrupted command changes nothing: run it again. `undrain` lets a member stay after all.
+    /// Exits with 0 when the members are drained, or if no member matches. Then remove the machines, and the
+    /// cluster drops the members. If the command is interrupted, run it again. `undrain` lets a member stay.
     ///
     /// Example: banyan ctl node leave --from banyan-node-3.banyan-peers:7000
     #[command(verbatim_doc_comment)]
     Leave {
-        /// First member to leave, by its host:port; all with a higher number in the place of its 3 leave, too
+        /// host:port of the first member to leave; all members with a higher ordinal in their host name also leave
         #[arg(long, value_name = "ADDRESS", value_parser = leave::ordinal_address)]
         from: leave::OrdinalAddress,
         #[command(flatten)]
@@ -133,28 +134,28 @@ pub(crate) enum NodeCommand {
         #[command(flatten)]
         node: NodeArguments,
     },
-    /// Replace a member that is lost, or whose data folder is: rebuild its replicas and remove it for good
+    /// Replace a member that is lost or has lost its data directory: rebuild its replicas and remove it permanently
     ///
-    /// First set the old data folder aside if there is one, and start a node with an empty folder and `join` in its
-    /// place; it may have the same address. Refused while the member answers, if a shard would have no majority without
-    /// it, or if too few members would be left.
+    /// First move the old data directory aside, if there is one, and start a replacement node with an empty
+    /// directory and `join`; it may use the same address. The command is rejected if the member still responds,
+    /// if a shard would have no quorum without it, or if too few members would remain.
     ///
     /// Examples: banyan ctl node replace node-2:7000 --node node-0:7000
     ///           banyan ctl node replace 0123456789abcdef
     #[command(verbatim_doc_comment)]
     Replace {
-        /// The lost member's number, or its host:port, which the new node may have
+        /// The lost member's ID or host:port; the new node may have the same address
         member: String,
         #[command(flatten)]
         wait: Wait,
         #[command(flatten)]
         node: NodeArguments,
     },
-    /// Drain a member, alive or lost, and remove it for good: it can only come back as a new member
+    /// Drain a live or lost member and remove it permanently; it can rejoin only as a new member
     ///
     /// Example: banyan ctl node remove 0123456789abcdef
     Remove {
-        /// The member's number or host:port
+        /// Member ID or host:port
         member: String,
         #[command(flatten)]
         wait: Wait,
@@ -165,7 +166,7 @@ pub(crate) enum NodeCommand {
 
 #[derive(Args, Clone, Copy, Debug)]
 pub(crate) struct Wait {
-    /// Seconds to wait until the change is done; it continues after that. 0 does not wait
+    /// Seconds to wait for the change, which continues in the background after that. 0 does not wait
     #[arg(long, default_value_t = 600, value_name = "SECONDS")]
     wait_s: u64,
 }
@@ -176,7 +177,7 @@ pub(crate) async fn shard(command: ShardCommand, output: Output) -> Result<(), C
             let to = member(&directory(&node).await?, &to)?;
             place(&node, Kind::Prefer(ReplicaOf { shard, node: to.node })).await?;
             let leader = node.at(&to.address);
-            wait.until("the replica does not lead yet", async || {
+            wait.until("the replica is not the leader yet", async || {
                 let groups = leader.ask(TIMEOUT, None).await?.groups;
                 let leads = groups.iter().any(|group| group.group == shard && group.role == "Leader");
                 Ok(if leads { Progress::Done } else { Progress::Left(String::new()) })
@@ -187,19 +188,19 @@ pub(crate) async fn shard(command: ShardCommand, output: Output) -> Result<(), C
         }
         ShardCommand::Release { shard, node } => {
             place(&node, Kind::Release(shard)).await?;
-            let message = format!("shard {shard} is led by whom the cluster chooses");
+            let message = format!("the cluster now chooses the leader of shard {shard}");
             done(output, json!({ "shard": shard }), message)
         }
         ShardCommand::Split { shard, at, wait, node } => {
             let before = newest(&directory(&node).await?);
             let epoch = match place(&node, Kind::Split(SplitShard { shard, at })).await {
-                // If the request did arrive, another one would split the shard once more.
+                // If the request did arrive, a retry would split the shard a second time.
                 Err(CtlError::Unanswered { .. }) if splits(&node, shard, before).await => 0,
                 answer => answer?,
             };
             let mut new = None;
-            let what = "the new shard does not serve yet: `banyan ctl status` shows when it does; \
-                        the same command again would split once more";
+            let what = "the new shard is not serving yet; watch `banyan ctl status`, because \
+                        repeating the command would split the shard again";
             wait.until_carried_out(&node, epoch, what, |state| {
                 let is_new = |one: &&ShardInfo| one.parent == shard && one.shard > before && !one.moving;
                 new = state.shards.iter().find(is_new).cloned();
@@ -210,7 +211,7 @@ pub(crate) async fn shard(command: ShardCommand, output: Output) -> Result<(), C
                 Some(new) => {
                     let first = format!("{:016x}", new.first_slot);
                     let message =
-                        format!("shard {shard} is split: shard {} begins at slot {first}", new.shard);
+                        format!("shard {shard} is split: shard {} starts at slot {first}", new.shard);
                     done(output, json!({ "shard": shard, "new": new.shard, "first_slot": first }), message)
                 }
                 None => done(output, json!({ "shard": shard }), format!("shard {shard} is being split")),
@@ -228,7 +229,7 @@ pub(crate) async fn shard(command: ShardCommand, output: Output) -> Result<(), C
                 answer => answer.unwrap_or_default(),
             };
             let mut is_over = None;
-            let what = "the shard is still there: the same command again waits on";
+            let what = "the shard still exists; repeat the command to keep waiting";
             wait.until_carried_out(&node, epoch, what, |state| {
                 let is_running = state.merges.iter().any(|merge| merge.shard == shard);
                 is_over = (!is_running).then(|| is_merged(state));
@@ -237,10 +238,10 @@ pub(crate) async fn shard(command: ShardCommand, output: Output) -> Result<(), C
             .await?;
             let into = lower.unwrap_or_default();
             let message = match is_over {
-                Some(true) => format!("shard {shard} is part of shard {into}"),
+                Some(true) => format!("shard {shard} was merged into shard {into}"),
                 Some(false) => {
                     return Err(CtlError::NotPlaced(format!(
-                        "shard {shard} is not merged, because a replica was away or behind: try again"
+                        "shard {shard} was not merged because a replica was unavailable or lagging; try again"
                     )));
                 }
                 None => format!("shard {shard} is being merged into shard {into}"),
@@ -254,7 +255,7 @@ pub(crate) async fn shard(command: ShardCommand, output: Output) -> Result<(), C
             let epoch = place(&node, Kind::Move(MoveReplica { shard, from: from.node, to: to.node })).await?;
             let what = format!("moving a replica of shard {shard} to {}", to.address);
             let bar = progress::Progress::of_waiting(what);
-            wait.until_carried_out(&node, epoch, "the replica has not arrived yet", |state| {
+            wait.until_carried_out(&node, epoch, "the replica is still moving", |state| {
                 let moving = shards(state).any(|one| one.shard == shard && one.moving);
                 if moving { Progress::Left(String::new()) } else { Progress::Done }
             })
@@ -271,35 +272,35 @@ pub(crate) async fn node(command: NodeCommand, output: Output) -> Result<(), Ctl
         NodeCommand::Drain { member, wait, node } => {
             let member = self::member(&directory(&node).await?, &member)?;
             drain(&node, &member, wait).await?;
-            let message = format!("{:016x} at {} has no replica", member.node, member.address);
+            let message = format!("{:016x} at {} is drained", member.node, member.address);
             done(output, json!({ "drained": shown(&member) }), message)
         }
         NodeCommand::Undrain { member, node } => {
             let member = self::member(&directory(&node).await?, &member)?;
             place(&node, Kind::Drain(DrainMember { node: member.node, draining: false })).await?;
-            let message = format!("{:016x} at {} may get replicas", member.node, member.address);
+            let message = format!("{:016x} at {} can host replicas again", member.node, member.address);
             done(output, json!({ "undrained": shown(&member) }), message)
         }
         NodeCommand::Leave { from, wait, node } => {
             let former_members = leave::leave(&from, Duration::from_secs(wait.wait_s), &node).await?;
             let addresses: Vec<&str> = former_members.iter().map(|member| member.address.as_str()).collect();
             let message = if addresses.is_empty() {
-                "there is no such member".to_owned()
+                "no member matches".to_owned()
             } else {
-                format!("{} have nothing any more: take them away", addresses.join(", "))
+                format!("drained {}; the machines can now be removed", addresses.join(", "))
             };
             done(output, json!({ "left": former_members.iter().map(shown).collect::<Vec<_>>() }), message)
         }
         NodeCommand::Replace { member, wait, node } => {
             let lost_node = replace(&member, wait, &node).await?;
-            let message = format!("{:016x} at {} is replaced", lost_node.node, lost_node.address);
+            let message = format!("{:016x} at {} was replaced", lost_node.node, lost_node.address);
             done(output, json!({ "replaced": shown(&lost_node) }), message)
         }
         NodeCommand::Remove { member, wait, node } => {
             let member = self::member(&directory(&node).await?, &member)?;
             drain(&node, &member, wait).await?;
             place(&node, Kind::Remove(RemoveMember { node: member.node })).await?;
-            let message = format!("{:016x} at {} is no member any more", member.node, member.address);
+            let message = format!("{:016x} at {} was removed from the cluster", member.node, member.address);
             done(output, json!({ "removed": shown(&member) }), message)
         }
     }
@@ -328,13 +329,13 @@ async fn replace(name: &str, wait: Wait, node: &NodeArguments) -> Result<NodeInf
     let lost_node = lost_member(&state, name, &up)?;
     check_majorities(&state, &lost_node, &up)?;
     let mine = shards(&state).filter(|shard| shard.replicas.contains(&lost_node.node)).count();
-    note(format_args!("{mine} replicas of {:016x} at {} are made anew", lost_node.node, lost_node.address));
+    note(format_args!("rebuilding {mine} replicas of {:016x} at {}", lost_node.node, lost_node.address));
     drain(node, &lost_node, wait).await?;
     place(node, Kind::Remove(RemoveMember { node: lost_node.node })).await?;
     Ok(lost_node)
 }
 
-/// Returns the numbers of the nodes that answer at the members' addresses.
+/// Returns the IDs of the nodes that respond at the members' addresses.
 async fn live_nodes(state: &DirectoryState, node: &NodeArguments) -> BTreeSet<u64> {
     let addresses: BTreeSet<&str> = state.members.iter().map(|member| member.address.as_str()).collect();
     let mut up = BTreeSet::new();
@@ -348,7 +349,7 @@ async fn live_nodes(state: &DirectoryState, node: &NodeArguments) -> BTreeSet<u6
     up
 }
 
-/// Returns the member of this name that does not answer.
+/// Returns the unresponsive member with this ID or address.
 fn lost_member(state: &DirectoryState, name: &str, up: &BTreeSet<u64>) -> Result<NodeInfo, CtlError> {
     let candidates: Vec<&NodeInfo> = named(state, name).collect();
     let silent: Vec<&NodeInfo> =
@@ -356,18 +357,18 @@ fn lost_member(state: &DirectoryState, name: &str, up: &BTreeSet<u64>) -> Result
     match (&silent[..], candidates.first()) {
         ([lost], _) => Ok((*lost).clone()),
         ([], Some(answers)) => Err(CtlError::NotPlaced(format!(
-            "{:016x} at {} answers: stop it first, or empty it with `banyan ctl node drain`",
+            "{:016x} at {} still responds; stop it first, or drain it with `banyan ctl node drain`",
             answers.node, answers.address
         ))),
         ([], None) => Err(CtlError::NoSuchMember(name.to_owned())),
         _ => Err(CtlError::NotPlaced(format!(
-            "two members have the address {name} and neither answers: say the number of the one that is lost"
+            "two members have the address {name} and neither responds; specify the ID of the lost member"
         ))),
     }
 }
 
-/// Refuses if a shard has no majority of its replicas without the member: no replica could be rebuilt, and the lost one
-/// may be the only complete copy.
+/// Fails if a shard has no quorum without the member: no replica could be rebuilt, and the lost replica may be the only
+/// complete copy.
 fn check_majorities(state: &DirectoryState, lost: &NodeInfo, up: &BTreeSet<u64>) -> Result<(), CtlError> {
     let is_up = |node: &&u64| **node != lost.node && up.contains(node);
     let short = |shard: &&ShardInfo| shard.replicas.iter().filter(is_up).count() * 2 <= shard.replicas.len();
@@ -375,7 +376,7 @@ fn check_majorities(state: &DirectoryState, lost: &NodeInfo, up: &BTreeSet<u64>)
         return Ok(());
     };
     Err(CtlError::NotPlaced(format!(
-        "shard {} has {} of its {} replicas up, no majority: start the other members first",
+        "shard {} has {} of its {} replicas up, which is not a quorum; start the other members first",
         shard.shard,
         shard.replicas.iter().filter(is_up).count(),
         shard.replicas.len()
@@ -393,8 +394,8 @@ async fn drain(node: &NodeArguments, member: &NodeInfo, wait: Wait) -> Result<()
         let replicas_left = shards(state).filter(is_on).count();
         if replicas_left != last {
             let steps =
-                || progress::Progress::of_steps(format!("emptying {}", member.address), replicas_left as u64);
-            let line = format!("{replicas_left} replicas left at {}", member.address);
+                || progress::Progress::of_steps(format!("draining {}", member.address), replicas_left as u64);
+            let line = format!("{replicas_left} replicas left on {}", member.address);
             bar.get_or_insert_with(steps).left(replicas_left as u64, &line);
             last = replicas_left;
         }
@@ -409,7 +410,7 @@ enum Progress {
 }
 
 impl Wait {
-    /// Polls until the change is done or the wait is over.
+    /// Polls until the change is done or the wait times out.
     async fn until(
         self,
         what: &'static str,
@@ -433,8 +434,8 @@ impl Wait {
         }
     }
 
-    /// Polls a node's directory until it shows that the change of this epoch is carried out. An older directory lacks
-    /// the change: the node may be a moment behind the leader, or have been restarted.
+    /// Polls a node's cluster metadata until it shows that the change in `epoch` is complete. Older metadata lacks the
+    /// change: the node may lag behind the leader, or have restarted.
     async fn until_carried_out(
         self,
         node: &NodeArguments,
@@ -450,19 +451,19 @@ impl Wait {
     }
 }
 
-/// Sends a placement request to the directory's leader, and returns the epoch of the directory that has the change.
+/// Sends a placement request to the metadata group's leader, and returns the metadata epoch that includes the change.
 pub(crate) async fn place(node: &NodeArguments, kind: Kind) -> Result<u64, CtlError> {
     Ok(ask_leader(node, kind).await?.epoch)
 }
 
-/// Sends a placement request to the directory's leader and returns its answer.
+/// Sends a placement request to the metadata group's leader and returns the response.
 pub(crate) async fn ask_leader(node: &NodeArguments, kind: Kind) -> Result<PlaceAnswer, CtlError> {
     let mut at = node.clone();
     for _ in 0..ASKED_MAX {
         let question = PlaceQuestion { kind: Some(kind.clone()) };
         let answer = match at.within(TIMEOUT, async |mut admin| admin.place(question).await).await {
             Ok(answer) => answer,
-            // The leader stopped. The first member will learn of the next one.
+            // The leader stopped. The first member will learn who the next leader is.
             Err(error) if at.node != node.node && may_ask_again(&kind, &error) => {
                 at = node.clone();
                 sleep(LOOK).await;
@@ -486,7 +487,7 @@ pub(crate) async fn ask_leader(node: &NodeArguments, kind: Kind) -> Result<Place
     Err(CtlError::Leaderless)
 }
 
-/// True if the same request can be repeated safely after this error.
+/// Returns true if the request is safe to retry after this error.
 fn may_ask_again(kind: &Kind, error: &CtlError) -> bool {
     match error {
         CtlError::Transport { .. } => true,
@@ -495,8 +496,8 @@ fn may_ask_again(kind: &Kind, error: &CtlError) -> bool {
     }
 }
 
-/// True if a shard is being split, or has a new shard that was not there `before`. Polls for as long as the election of
-/// a leader may take.
+/// Returns true if the shard is being split, or has a child with a number above `before`. Polls for as long as a leader
+/// election may take.
 async fn splits(node: &NodeArguments, shard: u64, before: u64) -> bool {
     for _ in 0..SPLIT_LOOKS_MAX {
         if let Ok(state) = directory(node).await {
@@ -512,7 +513,7 @@ async fn splits(node: &NodeArguments, shard: u64, before: u64) -> bool {
     false
 }
 
-/// Returns the newest directory that a member has: the asked node may have been away.
+/// Returns the newest cluster metadata of any member, because the queried node may have been offline.
 pub(crate) async fn directory(node: &NodeArguments) -> Result<DirectoryState, CtlError> {
     let newest = Members::find(node).await?.directory();
     newest.ok_or_else(|| CtlError::NotFounded(node.node.clone()))
@@ -522,17 +523,17 @@ pub(crate) fn shards(state: &DirectoryState) -> impl Iterator<Item = &ShardInfo>
     state.shards.iter().chain(&state.keys)
 }
 
-/// Returns a member by its number or address.
+/// Returns a member by its ID or address.
 pub(crate) fn member(state: &DirectoryState, name: &str) -> Result<NodeInfo, CtlError> {
     let mut candidates = named(state, name);
     let member = candidates.next().cloned().ok_or_else(|| CtlError::NoSuchMember(name.to_owned()))?;
     match candidates.next() {
         None => Ok(member),
-        Some(_) => Err(CtlError::NotPlaced(format!("two members have the address {name}: say the number"))),
+        Some(_) => Err(CtlError::NotPlaced(format!("two members have the address {name}; specify the ID"))),
     }
 }
 
-/// Returns the members with this number or address: a replacement may have the address of the node that it replaces.
+/// Returns the members with this ID or address. A replacement may have the same address as the node that it replaces.
 fn named<'a>(state: &'a DirectoryState, name: &str) -> impl Iterator<Item = &'a NodeInfo> {
     let number = u64::from_str_radix(name, 16).ok();
     state.members.iter().filter(move |member| member.address == name || Some(member.node) == number)
@@ -557,16 +558,16 @@ mod tests {
     }
 
     #[test]
-    fn a_member_is_replaced_that_is_lost_and_whose_shards_have_a_majority_without_it() {
+    fn a_member_is_replaced_only_if_it_is_lost_and_its_shards_keep_a_quorum() {
         for (name, up, outcome) in [
             ("a:1", vec![2, 3, 4], "1 is replaced"),
             ("1", vec![2, 3, 4], "1 is replaced"),
             ("2", vec![1, 3, 4], "2 is replaced"),
-            ("4", vec![2, 3, 4], "answers: stop it first"),
-            ("b:1", vec![2, 3, 4], "answers: stop it first"),
-            ("a:1", vec![2, 4], "shard 7 has 1 of its 3 replicas up, no majority"),
-            ("a:1", vec![2, 3], "say the number of the one that is lost"),
-            ("z:1", vec![2, 3, 4], "there is no member z:1"),
+            ("4", vec![2, 3, 4], "still responds; stop it first"),
+            ("b:1", vec![2, 3, 4], "still responds; stop it first"),
+            ("a:1", vec![2, 4], "shard 7 has 1 of its 3 replicas up, which is not a quorum"),
+            ("a:1", vec![2, 3], "specify the ID of the lost member"),
+            ("z:1", vec![2, 3, 4], "member z:1 not found"),
         ] {
             let state = state();
             let up = up.into_iter().collect();
@@ -579,6 +580,6 @@ mod tests {
             };
             assert!(said.contains(outcome), "{name}: {said}");
         }
-        assert!(member(&state(), "a:1").is_err_and(|error| error.to_string().contains("say the number")));
+        assert!(member(&state(), "a:1").is_err_and(|error| error.to_string().contains("specify the ID")));
     }
 }

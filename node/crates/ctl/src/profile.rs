@@ -1,7 +1,7 @@
-//! `banyan profile`: options of other commands, saved under a name.
+//! `banyan profile`: named sets of options for other commands.
 //!
-//! A profile gives defaults: an option on the command line goes before it, and so does an environment variable. The
-//! file has the paths of keys and tokens, never their content.
+//! A profile supplies defaults: command-line options and environment variables take precedence. The file stores the
+//! paths of keys and tokens, never their content.
 
 mod file;
 
@@ -15,10 +15,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::{collections::BTreeMap, env, ffi::OsString, path::PathBuf};
 
-/// Commands for data, which all have the same options, and the operator's.
+/// The data commands, which share their options, and the operator's command.
 const FOR_DATA: [&str; 5] = ["ls", "get", "put", "tail", "rm"];
 const FOR_OPERATORS: &str = "ctl";
-/// Variable that names a profile.
+/// Environment variable that selects a profile.
 const VARIABLE: &str = "BANYAN_PROFILE";
 
 /// Options of `banyan profile`.
@@ -30,7 +30,7 @@ pub struct Arguments {
 
 #[derive(Subcommand, Debug)]
 enum Command {
-    /// Save options under a name, in place of those that it had; the first profile is used from then on
+    /// Create or replace a profile; the first profile becomes the default
     ///
     /// Example: banyan profile add home --edge https://nscl.example.com:8443 --token-file token
     Add {
@@ -40,7 +40,7 @@ enum Command {
         #[command(flatten)]
         profile: Box<Profile>,
     },
-    /// Use a profile from now on, whenever neither --profile nor BANYAN_PROFILE names another one
+    /// Set the default profile, which applies unless --profile or BANYAN_PROFILE selects another
     Use {
         /// Name of the profile
         name: String,
@@ -53,7 +53,7 @@ enum Command {
     },
 }
 
-/// Returns true for what the name of a profile may have, which stands in commands without quotes.
+/// Returns true if a character is allowed in a profile name, which appears unquoted in commands.
 pub(crate) fn is_in_name(letter: char) -> bool {
     letter.is_alphanumeric() || "-_.".contains(letter)
 }
@@ -62,24 +62,24 @@ fn name(text: &str) -> Result<String, &'static str> {
     if !text.is_empty() && !text.starts_with('-') && text.chars().all(is_in_name) {
         Ok(text.to_owned())
     } else {
-        Err("must be letters, digits, `-`, `_` and `.`, and not begin with `-`")
+        Err("must consist of letters, digits, `-`, `_` and `.`, and must not start with `-`")
     }
 }
 
-/// The options of a profile, as they are called in its file and by `banyan profile add`.
+/// The options of a profile, named as in the profile file and in `banyan profile add`.
 #[derive(Args, Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Profile {
-    /// Address of the edge, with the path of sclBase if that is not /m2m
+    /// URL of the edge, including the sclBase path if it is not /m2m
     #[arg(long, value_name = "URL")]
     pub(crate) edge: Option<String>,
     /// CA certificates of the edge, PEM
     #[arg(long, value_name = "FILE")]
     pub(crate) edge_ca: Option<PathBuf>,
-    /// Who asks, in open mode
+    /// Requesting entity, for an edge in open mode
     #[arg(long, value_name = "ENTITY")]
     pub(crate) from: Option<String>,
-    /// Bearer token
+    /// File with a bearer token
     #[arg(long, value_name = "FILE")]
     pub(crate) token_file: Option<PathBuf>,
     /// Client certificate, PEM
@@ -88,7 +88,7 @@ pub struct Profile {
     /// Private key of the client certificate, PEM
     #[arg(long, value_name = "FILE", requires = "certificate")]
     pub(crate) key: Option<PathBuf>,
-    /// Output format of the commands for data
+    /// Output format of the data commands
     #[arg(long, short, value_name = "FORMAT", value_parser = ["table", "json", "jsonl", "csv", "raw"])]
     pub(crate) output: Option<String>,
     /// Address of a node's gRPC port, for `banyan ctl`
@@ -100,13 +100,13 @@ pub struct Profile {
     /// Certificate of a node or an edge, PEM
     #[arg(long, value_name = "FILE", requires_all = ["node_ca", "node_key"])]
     pub(crate) node_certificate: Option<PathBuf>,
-    /// Private key of this certificate, PEM
+    /// Private key of the node or edge certificate, PEM
     #[arg(long, value_name = "FILE", requires_all = ["node_ca", "node_certificate"])]
     pub(crate) node_key: Option<PathBuf>,
 }
 
 impl Profile {
-    /// Returns the profile for a command line: the one that it names, else that of the environment, else the one in use.
+    /// Returns the profile for a command line: the one from `--profile`, else from the environment, else the default.
     ///
     /// # Errors
     /// [`ProfileError`]: the named profile does not exist, or the file cannot be read.
@@ -127,7 +127,7 @@ impl Profile {
             }
         }
         let named = named.or_else(|| env::var(VARIABLE).ok());
-        // An empty name asks for no saved options.
+        // An empty name disables saved options.
         if named.as_deref() == Some("") || named.is_none() && file::path().is_none() {
             return Ok(None);
         }
@@ -141,7 +141,7 @@ impl Profile {
         }
     }
 
-    /// Returns the program's command line with the options of this profile as defaults.
+    /// Returns the command definition with this profile's options as defaults.
     #[must_use]
     pub fn fill(&self, program: ClapCommand) -> ClapCommand {
         let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.clone().into_os_string());
@@ -169,7 +169,7 @@ impl Profile {
         })
     }
 
-    /// The paths count from the present folder, but the profile is used in any.
+    /// Makes the paths absolute, because the profile is used from any working directory.
     fn with_absolute_paths(mut self) -> Result<Profile, CtlError> {
         let paths = [
             &mut self.edge_ca,
@@ -188,14 +188,14 @@ impl Profile {
     }
 }
 
-/// Values of a profile by the long names of a command's options.
+/// A profile's values, keyed by long option name.
 type Defaults = BTreeMap<&'static str, Option<OsString>>;
 
-/// Gives the options of a command, and of all below it, other defaults.
+/// Overrides the option defaults of a command and all its subcommands.
 fn with_defaults(command: ClapCommand, defaults: &Defaults) -> ClapCommand {
     let value = |name: Option<&str>| defaults.get(name?)?.clone();
     command
-        // A hidden one passes on what is written before the subcommand, and has no default of its own.
+        // A hidden option only forwards a value given before the subcommand, and has no default of its own.
         .mut_args(|option| match value(option.get_long()).filter(|_| !option.is_hide_set()) {
             Some(value) => option.default_value(value).required(false),
             None => option,
@@ -216,7 +216,7 @@ pub fn run(arguments: Arguments) -> Result<(), CtlError> {
             if profiles.current() == Some(&name) {
                 return Ok(());
             }
-            print(format_args!("to use it from now on: banyan profile use {name}\n")).map_err(CtlError::Print)
+            print(format_args!("to make this profile the default, run: banyan profile use {name}\n")).map_err(CtlError::Print)
         }
         Command::Use { name } => {
             profiles.choose(&name)?;
@@ -239,9 +239,9 @@ pub fn run(arguments: Arguments) -> Result<(), CtlError> {
     }
 }
 
-/// Saves a profile under this name, or under one with a number if another profile has it.
+/// Saves a profile under the name `wanted`, with a numeric suffix if a different profile has that name.
 ///
-/// Returns the name, and true if the profile is in use from now on.
+/// Returns the name, and whether the profile is now the default.
 pub(crate) fn add(wanted: &str, profile: Profile) -> Result<(String, bool), ProfileError> {
     let mut profiles = Profiles::read()?;
     let mut name = wanted.to_owned();

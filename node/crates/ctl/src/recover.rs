@@ -1,10 +1,10 @@
-//! `banyan ctl recover`: recovers a cluster that has permanently lost the majority of a group.
+//! `banyan ctl recover`: recovers a cluster in which a group has permanently lost its quorum.
 //!
-//! First it reports what is left and what may be lost, which changes nothing. After the operator's confirmation all
-//! remaining members give the lost ones up. The directory recovers first, because it takes the lost members off its
-//! list and out of all shards; then each shard without a majority continues from the survivor that has the newest log.
-//! The nodes check each step themselves, and a repeated step changes nothing: the same command finishes an interrupted
-//! recovery.
+//! The command first reports what remains and what may be lost, without changing anything. After the operator confirms,
+//! all surviving members mark the missing ones as lost. The metadata group recovers first, because it removes the lost
+//! members from the member list and from all shards. Each shard without a quorum then resumes from the survivor with
+//! the newest log. The nodes validate each step themselves, and every step is idempotent, so repeating the command
+//! finishes an interrupted recovery.
 
 use crate::{CtlError, NodeArguments, TIMEOUT, output::Output, place, status, table};
 use banyan_program::output::note;
@@ -24,23 +24,23 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-/// Number of the directory's group.
+/// ID of the metadata group.
 const DIRECTORY: u64 = 0;
-/// Time limit for a node to continue alone: it asks all others first and waits for their votes.
+/// Timeout for a node to resume a group alone; it first queries all other nodes and waits for their votes.
 const GO_ON_WITHIN: Duration = Duration::from_secs(30);
-/// Time limit for the directory to record the lost members, and for all groups to have a leader.
+/// Timeout for the metadata group to record the lost members, and for all groups to elect a leader.
 const SETTLED_WITHIN: Duration = Duration::from_secs(30);
 const LOOK: Duration = Duration::from_millis(200);
 
 #[derive(Args, Debug)]
 pub(crate) struct Recover {
-    /// Member that is lost for good, by its number or host:port; can be repeated
+    /// ID or host:port of a permanently lost member; can be repeated
     #[arg(long = "lost", value_name = "MEMBER")]
     lost: Vec<String>,
-    /// Act without asking for confirmation
+    /// Do not ask for confirmation
     #[arg(long, requires = "lost")]
     yes: bool,
-    /// Let shards that have no replica left start again, empty
+    /// Recreate shards that have no surviving replica as empty shards
     #[arg(long, requires = "lost")]
     empty: bool,
     #[command(flatten)]
@@ -51,7 +51,7 @@ pub(crate) struct Recover {
 #[derive(Debug, Serialize)]
 struct Report {
     cluster: String,
-    /// Members that are given up; without `--lost`, those that do not answer.
+    /// Members declared lost; without `--lost`, the unresponsive members.
     lost: Vec<Member>,
     groups: Vec<Group>,
 }
@@ -69,16 +69,16 @@ struct Group {
     group: u64,
     name: String,
     state: State,
-    /// The survivor with the newest log, from which the group continues.
+    /// The survivor with the newest log, from which the group resumes.
     goes_on_at: Option<Member>,
     /// Last entry of that log; all entries up to it are kept, acknowledged or not.
     last_index: u64,
     last_term: u64,
-    /// Last entry that is known to be committed, as far as it is in that log.
+    /// Last entry in that log that is known to be committed.
     committed_index: u64,
     /// Number of later entries that were committed and that no survivor has.
     surely_lost: u64,
-    /// Members that have a replica, do not answer, and are not given up.
+    /// Unresponsive members that have a replica and are not declared lost.
     silent: Vec<Member>,
 }
 
@@ -115,10 +115,10 @@ pub(crate) async fn run(command: Recover, output: Output) -> Result<(), CtlError
     if !is_needed && !new.is_empty() {
         let silent = report.groups.iter().find_map(|group| group.silent.first());
         return Err(CtlError::NotPlaced(silent.map_or_else(
-            || "every group has a majority without these members: `banyan ctl node replace` loses nothing".to_owned(),
+            || "every group has a quorum without these members; use `banyan ctl node replace`, which loses no data".to_owned(),
             |silent| {
                 format!(
-                    "{} at {} does not answer either: start it, and nothing is lost; or give it up, too, with --lost {}",
+                    "{} at {} is also unresponsive; start it to avoid data loss, or declare it lost with --lost {}",
                     silent.node, silent.address, silent.node
                 )
             },
@@ -133,7 +133,7 @@ pub(crate) async fn run(command: Recover, output: Output) -> Result<(), CtlError
     output.print(&report, || report.table() + "every group has a leader\n")
 }
 
-/// Returns the newest directory, and what every member that answers has.
+/// Returns the newest cluster metadata, and the replicas of every member that responds.
 async fn survey(node: &NodeArguments) -> Result<(DirectoryState, Vec<NodeSurvey>), CtlError> {
     let first = ask(node).await?;
     let state = first.directory.ok_or_else(|| CtlError::NotFounded(node.node.clone()))?;
@@ -161,7 +161,7 @@ fn id(survey: &NodeSurvey) -> u64 {
     survey.node.as_ref().map_or(0, |node| node.node)
 }
 
-/// Returns the member that the operator names as lost; `None` if an interrupted recovery gave it up already.
+/// Returns the member that the operator declares lost; `None` if an interrupted recovery already marked it as lost.
 fn find_lost(
     state: &DirectoryState,
     surveys: &[NodeSurvey],
@@ -176,16 +176,16 @@ fn find_lost(
     }
     match place::member(state, name) {
         Ok(member) => Err(CtlError::NotPlaced(format!(
-            "{:016x} at {} answers: it is not lost",
+            "{:016x} at {} still responds, so it is not lost",
             member.node, member.address
         ))),
-        // The directory removed the member and its address.
+        // The metadata group has already removed the member and its address.
         Err(CtlError::NoSuchMember(_)) if !given_up.is_empty() => Ok(None),
         Err(error) => Err(error),
     }
 }
 
-/// Returns what is left without the members in `gone`, and the consequence for each group.
+/// Reports what remains without `lost_nodes`, and the consequence for each group.
 fn assess(state: &DirectoryState, surveys: &[NodeSurvey], lost_nodes: &BTreeSet<u64>) -> Report {
     let member = |node: u64| {
         let info = state.members.iter().find(|member| member.node == node);
@@ -257,7 +257,7 @@ impl Report {
         }
         let short: Vec<&Group> = self.groups.iter().filter(|group| group.state != State::Majority).collect();
         if short.is_empty() {
-            text.push_str("every group has a majority: there is nothing to recover\n");
+            text.push_str("every group has a quorum; there is nothing to recover\n");
             return text;
         }
         let row = |group: &&Group| {
@@ -269,16 +269,16 @@ impl Report {
                 group.committed_index.to_string(),
                 match (group.state, group.surely_lost) {
                     (State::NothingLeft, _) => "everything".to_owned(),
-                    (_, 0) => format!("what was acknowledged after entry {}, if anything", group.last_index),
-                    (_, lost) => format!("{lost} entries after {}, and perhaps more", group.last_index),
+                    (_, 0) => format!("any writes acknowledged after entry {}", group.last_index),
+                    (_, lost) => format!("{lost} entries after {}, and possibly more", group.last_index),
                 },
             ]
         };
-        let header = ["NO MAJORITY", "GOES ON AT", "KEEPS UP TO", "COMMITTED", "LOSES"];
+        let header = ["NO QUORUM", "RESUMES ON", "KEEPS UP TO", "COMMITTED", "LOSES"];
         text.push_str(&table::table(&header, short.iter().map(row).collect()));
         text.push_str(
-            "Kept is all that is in the log where a group goes on, acknowledged or not. What the lost members \
-             acknowledged\nwithout it is lost; how much that is, nobody who is left can know.\n",
+            "Each group keeps the whole log of the member on which it resumes, acknowledged or not. Writes that \
+             reached\nonly the lost members are lost; the survivors cannot know how many there were.\n",
         );
         text
     }
@@ -286,24 +286,24 @@ impl Report {
     fn advice(&self) -> String {
         let options: String = self.lost.iter().map(|member| format!(" --lost {}", member.node)).collect();
         format!(
-            "If a lost member can be started again, do that instead: nothing is lost then. If none ever can, make \
-             sure that they stay off, and say so: banyan ctl recover{options}"
+            "If a lost member can be restarted, do that instead to avoid data loss. Otherwise, make sure that the \
+             lost members stay offline, then run: banyan ctl recover{options}"
         )
     }
 
-    /// Refuses if a group would continue although a better replica may exist, or without any.
+    /// Fails if a group would resume although a newer replica may exist, or without any replica.
     fn check(&self, empty: bool) -> Result<(), CtlError> {
         let short = self.groups.iter().filter(|group| group.state != State::Majority);
         for group in short {
             if let Some(silent) = group.silent.first() {
                 return Err(CtlError::NotPlaced(format!(
-                    "{} at {} may have a newer log of {}: start it, or give it up, too, with --lost {}",
+                    "{} at {} may have a newer log of {}; start it, or declare it lost with --lost {}",
                     silent.node, silent.address, group.name, silent.node
                 )));
             }
             if group.state == State::NothingLeft && (group.group == DIRECTORY || !empty) {
                 return Err(CtlError::NotPlaced(format!(
-                    "no replica of {} is left: restore a backup, or say --empty to let it begin anew, empty",
+                    "no replica of {} is left; restore a backup, or pass --empty to recreate an empty shard",
                     group.name
                 )));
             }
@@ -315,15 +315,15 @@ impl Report {
 fn confirm(members: usize) -> Result<(), CtlError> {
     let stdin = io::stdin();
     if !stdin.is_terminal() {
-        return Err(CtlError::NotPlaced("say --yes where nobody can be asked".to_owned()));
+        return Err(CtlError::NotPlaced("cannot ask for confirmation without a terminal; pass --yes".to_owned()));
     }
     let word = format!("lose {members}");
     note(format_args!(
-        "There is no way back: the lost members cannot return with their data. Type `{word}` to go on:"
+        "This cannot be undone: the lost members cannot rejoin with their data. Type `{word}` to continue:"
     ));
     let mut typed = String::new();
     stdin.lock().read_line(&mut typed).map_err(CtlError::Print)?;
-    if typed.trim() == word { Ok(()) } else { Err(CtlError::NotPlaced("nothing was changed".to_owned())) }
+    if typed.trim() == word { Ok(()) } else { Err(CtlError::NotPlaced("not confirmed; nothing was changed".to_owned())) }
 }
 
 async fn act(
@@ -336,8 +336,8 @@ async fn act(
         surveys.iter().find_map(|survey| survey.directory.as_ref()).map_or(0, |state| state.cluster);
     let members: Vec<NodeArguments> =
         surveys.iter().filter_map(|survey| Some(node.at(&survey.node.as_ref()?.address))).collect();
-    // First ask all members whether they agree: a member that only some gave up could form a majority with the others
-    // when it returns.
+    // First check that all members agree: a member that only some have marked as lost could form a quorum with the
+    // others when it returns.
     for only_ask in [true, false] {
         for member in &members {
             let request = GiveUpRequest { cluster, nodes: lost_nodes.iter().copied().collect(), only_ask };
@@ -347,7 +347,7 @@ async fn act(
     }
     let go_on = async |group: &Group| {
         let Some(at) = &group.goes_on_at else { return Ok(()) };
-        note(format_args!("{} goes on at {}", group.name, at.address));
+        note(format_args!("resuming {} on {}", group.name, at.address));
         let request = GoOnRequest { cluster, group: group.group };
         let question = async |channel| RecoveryClient::new(channel).go_on(request).await;
         node.at(&at.address).ask_by(GO_ON_WITHIN, question).await.map(drop)
@@ -360,7 +360,7 @@ async fn act(
     for group in directory {
         go_on(group).await?;
     }
-    wait_until(&members, "not every member has heard from the directory who is lost", |surveys| {
+    wait_until(&members, "some members have not received the list of lost members", |surveys| {
         surveys.iter().all(|survey| is_written(survey, lost_nodes))
     })
     .await?;
@@ -370,10 +370,10 @@ async fn act(
         go_on(group).await?;
     }
     for group in empty {
-        note(format_args!("{} begins anew, empty", group.name));
+        note(format_args!("recreating {} without data", group.name));
         place::place(node, Kind::FoundAnew(group.group)).await?;
     }
-    wait_until(&members, "not every group has a leader", |surveys| {
+    wait_until(&members, "some groups have no leader", |surveys| {
         let leads = |group: &Group| {
             surveys
                 .iter()
@@ -385,12 +385,12 @@ async fn act(
     .await
 }
 
-/// True if this node's copy of the directory has removed the lost members.
+/// Returns true if the node's copy of the cluster metadata lists the lost members as removed.
 fn is_written(survey: &NodeSurvey, lost_nodes: &BTreeSet<u64>) -> bool {
     survey.directory.as_ref().is_some_and(|state| lost_nodes.iter().all(|node| state.removed.contains(node)))
 }
 
-/// Polls the remaining members until all of them satisfy the condition.
+/// Polls the surviving members until all respond and the condition holds.
 async fn wait_until(
     members: &[NodeArguments],
     what: &str,
@@ -406,7 +406,7 @@ async fn wait_until(
             return Ok(());
         }
         if Instant::now() >= until {
-            return Err(CtlError::NotDone(format!("{what}; give the same command again")));
+            return Err(CtlError::NotDone(format!("{what}; run the same command again")));
         }
         sleep(LOOK).await;
     }
@@ -435,7 +435,7 @@ mod tests {
         }
     }
 
-    /// Five members with a shard on each; the directory's voters are the first three.
+    /// Five members that all replicate one shard; the first three are the metadata group's voters.
     fn state() -> DirectoryState {
         let member = |node| NodeInfo { node, address: format!("n{node}:7000"), ..NodeInfo::default() };
         DirectoryState {
@@ -464,7 +464,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_log_goes_on_though_it_is_a_learners_and_a_shorter_one() {
+    fn a_group_resumes_from_the_newest_log_even_if_shorter_or_on_a_learner() {
         let said =
             [survey(3, &[(0, 2, 90, 80), (1, 4, 700, 580)]), survey(4, &[(0, 2, 95, 99), (1, 5, 600, 600)])];
         assert_eq!(
@@ -477,7 +477,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_recovered_while_somebody_may_have_more() {
+    fn recovery_is_rejected_while_a_member_may_have_a_newer_log() {
         let said = [survey(2, &[(0, 2, 90, 90), (1, 4, 700, 700)]), survey(3, &[(0, 2, 90, 90)])];
         for (gone, outcome) in [
             (&[1][..], "Ok"),
@@ -490,6 +490,6 @@ mod tests {
             assert!(checked.contains(outcome), "without {gone:?}: {checked}");
         }
         let report = assess(&state(), &said, &[1, 2, 4, 5].into());
-        assert!(report.check(true).is_ok(), "it may begin anew, if that is said");
+        assert!(report.check(true).is_ok(), "--empty allows recreating the shard");
     }
 }

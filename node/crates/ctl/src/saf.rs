@@ -1,7 +1,7 @@
-//! `banyan ctl saf`: requests stored for other SCLs, in the whole cluster.
+//! `banyan ctl saf`: lists the store-and-forward requests for other SCLs, across the cluster.
 //!
-//! Each member knows what is stored in the shards that it leads, so all of them are asked. If one does not answer, its
-//! part is missing and the command says so.
+//! Each member knows only the requests in the shards that it leads, so all members are queried. If one does not
+//! respond, the command reports that the list is incomplete.
 
 use crate::{CtlError, NodeArguments, TIMEOUT, output::Output, table};
 use banyan_client::stored::{Line, sort};
@@ -30,7 +30,7 @@ pub(crate) async fn run(node: &NodeArguments, output: Output) -> Result<(), CtlE
     sort(&mut stored);
     let lines: Vec<_> = stored.iter().map(Line::from).collect();
     output.print(serde_json::json!({ "stored": lines, "more": more, "silent_members": silent }), || {
-        format!("{}{}", table::stored(&stored), if more { "and more\n" } else { "" })
+        format!("{}{}", table::stored(&stored), if more { "... and more\n" } else { "" })
     })?;
     match silent {
         0 => Ok(()),

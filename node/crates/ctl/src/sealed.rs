@@ -1,8 +1,8 @@
-//! The sealed file that brings root keys to an operator: lines of JSON, one for each key, encrypted by AES-256-GCM with
-//! a transfer key that is sent separately.
+//! The sealed file that delivers root keys to an operator: one line of JSON per key, encrypted with AES-256-GCM under a
+//! transfer key that is sent separately.
 //!
-//! Invariants: no error contains any part of a key or a line; keys are wiped when they are dropped; a file that was
-//! changed, truncated or sealed for another purpose does not open.
+//! Invariants: no error contains any part of a key or a line; keys are zeroized on drop; a file that was modified,
+//! truncated or sealed for another purpose fails to decrypt.
 
 use aws_lc_rs::{
     aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey},
@@ -19,30 +19,30 @@ use serde::{Deserialize, Serialize};
 use serde_json::error::Category;
 use zeroize::{Zeroize, Zeroizing};
 
-/// Additional authenticated data of every file, so that other texts sealed with the same key are not accepted.
+/// Additional authenticated data of every file, so that other data sealed with the same key is rejected.
 const AAD: &[u8] = b"banyan keys v1";
 const VERSION: u32 = 1;
 
-/// A key of 32 octets, wiped when it is dropped.
+/// A 32-byte key that is zeroized on drop.
 pub(crate) type Secret = Zeroizing<[u8; KEY_OCTETS]>;
 
-/// Failure to read or write a file of keys.
+/// Failure to read or write a key file.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FileError {
     /// The transfer key is malformed.
-    #[error("a transfer key is {KEY_OCTETS} octets in hexadecimal digits or Base64")]
+    #[error("the transfer key must be {KEY_OCTETS} bytes in hexadecimal or Base64")]
     TransferKey,
-    /// The file is not a sealed file of keys.
-    #[error("this is no sealed file of keys (`banyan ctl keys seal` makes one)")]
+    /// The file is not a sealed key file.
+    #[error("not a sealed key file; create one with `banyan ctl keys seal`")]
     NotSealed,
-    /// A later release made the file.
-    #[error("the file has version {0}, this release reads version {VERSION}")]
+    /// A later release wrote the file.
+    #[error("unsupported file version {0}; this release reads version {VERSION}")]
     Version(u32),
-    /// The file was changed, or sealed with another key.
-    #[error("the file cannot be opened: it was changed, or sealed with another transfer key")]
+    /// The file was modified, or sealed with another key.
+    #[error("failed to decrypt the file: it was modified, or sealed with a different transfer key")]
     Unopened,
-    /// The file cannot be sealed.
-    #[error("the file cannot be sealed")]
+    /// Encryption failed.
+    #[error("failed to encrypt the file")]
     Unsealed,
     /// A line of the plain text is invalid.
     #[error("line {line}: {why}")]
@@ -53,7 +53,7 @@ pub enum FileError {
         why: &'static str,
     },
     /// The file has no keys.
-    #[error("there is no key in the file")]
+    #[error("the file contains no keys")]
     Empty,
 }
 
@@ -83,7 +83,7 @@ struct Line {
     alias: Vec<String>,
 }
 
-/// Parses a key of 32 octets, in hexadecimal digits or Base64.
+/// Parses a 32-byte key in hexadecimal or Base64.
 pub(crate) fn transfer_key(text: &str) -> Result<Secret, FileError> {
     let text = without_byte_order_mark(text).trim();
     if let Some(key) = from_hex(text) {
@@ -137,7 +137,7 @@ pub(crate) fn seal(plain: &str, key: &Secret) -> Result<String, FileError> {
     Ok(json)
 }
 
-/// Opens a sealed file.
+/// Decrypts a sealed file.
 pub(crate) fn open(file: &str, key: &Secret) -> Result<Zeroizing<String>, FileError> {
     let file: SealedFile =
         serde_json::from_str(without_byte_order_mark(file)).map_err(|_| FileError::NotSealed)?;
@@ -158,7 +158,7 @@ pub(crate) fn open(file: &str, key: &Secret) -> Result<Zeroizing<String>, FileEr
     Ok(Zeroizing::new(text.to_owned()))
 }
 
-/// Keys to import, each with the number of its line; wiped when they are dropped.
+/// Keys to import, each with its line number; zeroized on drop.
 #[derive(Default)]
 pub(crate) struct Keys(pub(crate) Vec<(usize, ProvisionedKey)>);
 
@@ -183,7 +183,7 @@ impl Drop for Keys {
     }
 }
 
-/// Wipes the octets, unless they are shared.
+/// Zeroizes the buffer, unless it is shared.
 pub(crate) fn wipe(octets: bytes::Bytes) {
     if let Ok(mut octets) = octets.try_into_mut() {
         octets.as_mut().zeroize();
@@ -194,9 +194,9 @@ fn provisioned(line: &str) -> Result<ProvisionedKey, &'static str> {
     // The parser's own message could quote the line, and with it a key.
     let line: Line = serde_json::from_str(line).map_err(|error| match error.classify() {
         Category::Data => {
-            "must have node, and may have index, kmr, expires, scl_id and alias, and nothing else"
+            "must have node, and may have only index, kmr, expires, scl_id and alias in addition"
         }
-        _ => "is no JSON object",
+        _ => "not a valid JSON object",
     })?;
     let node = M2mNodeId::parse(&line.node).ok_or("node: must be 32 hexadecimal digits")?;
     let kmr = match line.kmr {
@@ -206,7 +206,7 @@ fn provisioned(line: &str) -> Result<ProvisionedKey, &'static str> {
     let index = match (line.index, kmr.is_empty()) {
         (Some(index @ 1..), false) => index,
         (None, true) => 0,
-        (Some(0), false) => return Err("index: begins with 1"),
+        (Some(0), false) => return Err("index: must be at least 1"),
         (None, false) => return Err("index: is missing"),
         (Some(_), true) => return Err("kmr: is missing"),
     };
@@ -257,9 +257,9 @@ mod tests {
     }
 
     #[test]
-    fn what_is_sealed_opens_with_the_same_key_only() {
+    fn a_sealed_file_opens_only_with_the_same_key() {
         let file = seal(LINES, &key(1)).unwrap();
-        // No text of three letters or less, which may occur in Base64 by chance.
+        // Strings of up to three letters could occur in Base64 by chance, so test longer ones.
         assert!(!file.contains("scl_id") && !file.contains("2a2a2a2a2a"), "{file}");
         assert_eq!(open(&file, &key(1)).unwrap().as_str(), LINES);
         assert_ne!(file, seal(LINES, &key(1)).unwrap(), "another nonce");
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn no_changed_octet_and_no_cut_is_taken() {
+    fn a_modified_or_truncated_file_is_rejected() {
         let file: SealedFile = serde_json::from_str(&seal(LINES, &key(1)).unwrap()).unwrap();
         let sealed = BASE64_STANDARD.decode(&file.sealed).unwrap();
         let with = |sealed: &[u8]| {
@@ -283,7 +283,7 @@ mod tests {
         for at in 0..sealed.len() {
             let mut changed = sealed.clone();
             changed[at] ^= 1;
-            assert_eq!(open(&with(&changed), &key(1)), Err(FileError::Unopened), "octet {at}");
+            assert_eq!(open(&with(&changed), &key(1)), Err(FileError::Unopened), "byte {at}");
             assert_eq!(open(&with(&sealed[..at]), &key(1)), Err(FileError::Unopened), "cut at {at}");
         }
     }
@@ -302,7 +302,7 @@ mod tests {
         let keys = Keys::read(LINES).unwrap();
         let first = &keys.0[0];
         let second = &keys.0[1];
-        assert_eq!((first.0, second.0, keys.0.len()), (1, 3, 2), "numbers of lines");
+        assert_eq!((first.0, second.0, keys.0.len()), (1, 3, 2), "line numbers");
         let expected = ProvisionedKey {
             node: (0..16).collect::<Vec<u8>>().into(),
             index: 1,
@@ -312,21 +312,21 @@ mod tests {
             alias: vec!["meter".to_owned()],
         };
         assert_eq!(first.1, expected);
-        assert!(second.1.kmr.is_empty(), "only what the node is called");
+        assert!(second.1.kmr.is_empty(), "the line only names the M2M node");
     }
 
     #[test]
-    fn a_bad_line_is_named_and_not_quoted() {
+    fn an_invalid_line_is_reported_by_number_and_not_quoted() {
         let node = "\"node\":\"000102030405060708090a0b0c0d0e0f\"";
         let kmr = format!("\"kmr\":\"{}\"", "2a".repeat(32));
         let bad = [
-            (format!("{{{node},{kmr},\"index\":1"), "is no JSON object"),
+            (format!("{{{node},{kmr},\"index\":1"), "not a valid JSON object"),
             (format!("{{{kmr},\"index\":1}}"), "must have node"),
-            (format!("{{{node},{kmr},\"index\":1,\"more\":1}}"), "nothing else"),
+            (format!("{{{node},{kmr},\"index\":1,\"more\":1}}"), "may have only"),
             (format!("{{{node},\"index\":\"{}\"}}", "2a".repeat(32)), "must have node"),
             (format!("{{\"node\":\"00\",{kmr},\"index\":1}}"), "node: must"),
             (format!("{{{node},{kmr}}}"), "index: is missing"),
-            (format!("{{{node},{kmr},\"index\":0}}"), "index: begins"),
+            (format!("{{{node},{kmr},\"index\":0}}"), "index: must be at least 1"),
             (format!("{{{node},\"index\":1}}"), "kmr: is missing"),
             (format!("{{{node},\"index\":1,\"kmr\":\"2a2a\"}}"), "kmr: must"),
             (format!("{{{node},{kmr},\"index\":1,\"expires\":\"soon\"}}"), "expires: must"),
@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_the_cluster_made_is_a_line_that_can_be_imported() {
+    fn a_rotated_key_is_written_as_an_importable_line() {
         let node = M2mNodeId([3; 16]);
         let scl_id = Some("gw3".to_owned());
         let made = RotatedKey { kmr: vec![9; 32].into(), index: 4, expires_ms: 1_893_456_000_000, scl_id };

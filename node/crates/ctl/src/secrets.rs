@@ -1,13 +1,13 @@
 //! `banyan secrets`: creates the Kubernetes Secrets that an installation needs: certificates, the key-encryption key,
 //! the administrator's token.
 //!
-//! Existing Secrets are left alone, so the command can run again at any time, and two runs at once do no harm. It needs
-//! no more rights than to `get` the named Secrets and to `create` Secrets.
+//! Existing Secrets are left unchanged, so the command is idempotent and concurrent runs are safe. It needs only
+//! permission to `get` the named Secrets and to `create` Secrets.
 //!
-//! Certificates of nodes and edges come from one CA whose key is not kept, so a certificate made later could not match.
-//! Therefore the nodes' Secret is made first and also holds the edges' certificate, from which the edges' Secret is
-//! copied; the owner of a node's key may do more than an edge anyway. The certificate for devices comes from another
-//! CA: a host may have the name of a role, and would get that role.
+//! Node and edge certificates come from one CA whose key is discarded, so a certificate created later could not match.
+//! The nodes' Secret is therefore created first and also holds the edges' certificate, from which the edges' Secret is
+//! copied; a node's key grants more than an edge's key anyway. The device-facing certificate comes from a separate CA,
+//! because a host name that equals a role name would otherwise grant that role.
 
 mod api;
 pub(crate) mod certificates;
@@ -37,7 +37,7 @@ pub struct Arguments {
     /// Label for the Secrets; can be repeated
     #[arg(long = "label", value_name = "KEY=VALUE", value_parser = label)]
     labels: Vec<(String, String)>,
-    /// Name or address of the edges, for the certificate that devices see; can be repeated
+    /// Host name or IP address of the edges, for the device-facing certificate; can be repeated
     #[arg(long = "host", value_name = "HOST")]
     hosts: Vec<String>,
     /// Path of sclBase; the administrator's token is valid for its entity
@@ -46,10 +46,10 @@ pub struct Arguments {
     /// Secret for the nodes' certificate: ca.crt, tls.crt, tls.key
     #[arg(long, value_name = "SECRET", value_parser = name, group = "secrets")]
     node_tls: Option<String>,
-    /// Secret for the edges' certificate for connections to nodes, from the same CA
+    /// Secret for the certificate with which edges connect to nodes, from the same CA
     #[arg(long, value_name = "SECRET", value_parser = name, group = "secrets", requires = "node_tls")]
     edge_tls: Option<String>,
-    /// Secret for the certificate that devices see, from a CA of its own
+    /// Secret for the device-facing certificate, from a separate CA
     #[arg(long, value_name = "SECRET", value_parser = name, group = "secrets", requires = "hosts")]
     https: Option<String>,
     /// Secret for the key-encryption key: kek
@@ -60,7 +60,7 @@ pub struct Arguments {
     credentials: Option<String>,
 }
 
-/// Parses the name of a Kubernetes object; it needs no escapes in a URL.
+/// Parses a Kubernetes object name. Valid names need no escaping in a URL.
 fn name(text: &str) -> Result<String, &'static str> {
     let takes = |octet: u8| octet.is_ascii_lowercase() || octet.is_ascii_digit() || b"-.".contains(&octet);
     if !text.is_empty() && !text.starts_with('.') && text.bytes().all(takes) {
@@ -79,11 +79,11 @@ fn label(text: &str) -> Result<(String, String), &'static str> {
 #[derive(Debug, thiserror::Error)]
 pub enum SecretsError {
     /// The process does not run in a pod.
-    #[error("{0} is not set: this is for a pod of Kubernetes")]
+    #[error("{0} is not set: this command must run in a Kubernetes pod")]
     NoPod(&'static str),
     /// The pod has no service account.
     #[error(
-        "{} cannot be read: the pod needs the token of a service account, automountServiceAccountToken: true",
+        "failed to read {}; the pod needs a service account token (automountServiceAccountToken: true)",
         file.display()
     )]
     NoAccount {
@@ -93,21 +93,21 @@ pub enum SecretsError {
         #[source]
         source: io::Error,
     },
-    /// The CA of the API server cannot be used.
-    #[error("the CA of the API server cannot be used")]
+    /// The API server's CA certificate cannot be loaded.
+    #[error("failed to load the API server's CA certificate")]
     Trust(#[from] TlsError),
-    /// The API server does not answer.
+    /// The API server did not respond.
     #[error(
-        "the API server at {server} does not answer: is there a network policy that keeps this pod from it?"
+        "no response from the API server at {server}; check whether a network policy blocks this pod"
     )]
     Unreachable {
-        /// Its address.
+        /// The server's address.
         server: String,
         /// The cause.
         #[source]
         source: SendError,
     },
-    /// The service account lacks a right.
+    /// The service account lacks a permission.
     #[error("the pod's service account may not {verb} the Secret {name}: its Role must allow that ({said})")]
     Forbidden {
         /// `get` or `create`.
@@ -117,8 +117,8 @@ pub enum SecretsError {
         /// Message of the API server.
         said: String,
     },
-    /// The API server refuses for another reason.
-    #[error("the API server refuses to {verb} the Secret {name}: {status}: {said}")]
+    /// The API server rejected the request for another reason.
+    #[error("the API server rejected the request to {verb} the Secret {name}: {status}: {said}")]
     Refused {
         /// `get` or `create`.
         verb: &'static str,
@@ -129,10 +129,10 @@ pub enum SecretsError {
         /// Message of the API server.
         said: String,
     },
-    /// Only one of two Secrets exists whose certificates must come from the same CA.
+    /// Two Secrets must have certificates from the same CA, but only one of them exists.
     #[error(
-        "the Secret {there} is there and {missing} is not, and a new one would not match it: delete {there}, too, \
-         and run this again; nodes and edges do not trust each other until all have the new ones"
+        "the Secret {there} exists but {missing} does not, and a new certificate would not match; delete {there} too \
+         and run the command again; nodes and edges will not trust each other until all have the new certificates"
     )]
     Unmatched {
         /// The existing Secret.
@@ -140,8 +140,8 @@ pub enum SecretsError {
         /// The missing Secret.
         missing: String,
     },
-    /// A host is no valid name for a certificate, or there are no random numbers.
-    #[error("the certificate cannot be made")]
+    /// A host is not a valid name for a certificate, or random number generation failed.
+    #[error("failed to create the certificate")]
     Certificate(#[from] rcgen::Error),
     /// A key or token cannot be generated.
     #[error(transparent)]
@@ -151,7 +151,7 @@ pub enum SecretsError {
 /// Creates the missing Secrets and prints a line for each.
 ///
 /// # Errors
-/// [`SecretsError`]; Secrets created before the error stay, and the next run continues from there.
+/// [`SecretsError`]. Secrets created before the error remain, and the next run creates the rest.
 pub fn run(arguments: Arguments) -> LocalBoxFuture<'static, Result<(), SecretsError>> {
     Box::pin(async move {
         let api = Api::of_pod(&arguments.namespace, &arguments.labels)?;
@@ -176,10 +176,10 @@ impl Arguments {
         Ok(())
     }
 
-    /// Creates the Secrets for the certificates of nodes and edges.
+    /// Creates the Secrets for the node and edge certificates.
     async fn of_cluster(&self, api: &Api, nodes: &str) -> Result<(), SecretsError> {
-        // The edges' Secret is read first. It is created last, so if it exists without the nodes' Secret, that one was
-        // deleted.
+        // Read the edges' Secret first. It is created last, so if it exists without the nodes' Secret, the nodes'
+        // Secret was deleted.
         let edges = match &self.edge_tls {
             Some(edges) => Some((edges, api.get(edges).await?)),
             None => None,
@@ -232,7 +232,7 @@ async fn create_if_missing(
 }
 
 fn report(name: &str, is_made: bool) -> Result<(), CtlError> {
-    let result = if is_made { "made" } else { "is there, left as it is" };
+    let result = if is_made { "created" } else { "already exists, unchanged" };
     print(format_args!("{name}: {result}\n")).map_err(CtlError::Print)
 }
 
@@ -240,14 +240,14 @@ fn key_encryption_key() -> Result<Entries, SecretsError> {
     Ok(Entries::from([("kek".to_owned(), draw_key()?.to_string())]))
 }
 
-/// Draws a key-encryption key, as hexadecimal digits.
+/// Generates a key-encryption key, in hexadecimal.
 pub(crate) fn draw_key() -> Result<Zeroizing<String>, CtlError> {
     let mut octets = Zeroizing::new([0; KEY_OCTETS]);
     rand::fill(octets.as_mut()).map_err(|_| CtlError::Random)?;
     Ok(to_hex(octets.as_ref()))
 }
 
-/// Creates a token for the entity of sclBase, which may do everything.
+/// Creates a token for the sclBase entity, which has all permissions.
 fn administrator(scl_base: &str) -> Result<Entries, SecretsError> {
     let token = token::draw()?.to_string();
     // A JSON string is a valid TOML string.

@@ -6,15 +6,15 @@ use std::{collections::BTreeSet, time::Duration};
 
 pub(crate) use banyan_client::cluster::{Cluster, Group, KEYS, Member, Replica, named, number, standing};
 
-/// Most rows of a table, unless all are wanted.
+/// Maximum number of table rows without `--all`.
 pub(crate) const ROWS_MAX: usize = 100;
-/// Most members that are named for one kind of problem; more are counted.
+/// Maximum number of members named per kind of problem; the rest are counted.
 const NAMED_MAX: usize = 10;
 
-/// Returns a cluster as tables. A table with more than `rows_max` rows begins with those that need a hand.
+/// Formats the cluster as tables. A table with more than `rows_max` rows starts with the rows that need attention.
 pub(crate) fn shown(of: &Cluster, rows_max: usize) -> String {
     let Some(cluster) = &of.cluster else {
-        return "cluster   not founded, or not heard of yet\n".to_owned();
+        return "cluster   not initialized, or not joined yet\n".to_owned();
     };
     let mut text = format!("cluster   {cluster}, epoch {}, SCL {} at {}\n", of.epoch, of.scl_id, of.scl_base);
     if let Some(restored) = &of.restored_from {
@@ -30,7 +30,7 @@ pub(crate) fn shown(of: &Cluster, rows_max: usize) -> String {
     text
 }
 
-/// Returns a table of all items, or of the first ones in the order of their need.
+/// Returns a table of all items or, if there are more than `rows_max`, of the first ones, with unhealthy items first.
 fn first_rows<T>(
     header: &[&str],
     items: &[T],
@@ -46,7 +46,7 @@ fn first_rows<T>(
     let more = items.len() - rows_max;
     let unwell = unwell.len().saturating_sub(rows_max);
     format!(
-        "{}... {more} more, {unwell} of them not as they should be: --all lists them\n",
+        "{}... {more} more, {unwell} of which need attention; --all lists them\n",
         table::table(header, rows)
     )
 }
@@ -102,7 +102,7 @@ pub(crate) fn attention(of: &Cluster) -> String {
         let (first, others) = awaited.split_at(awaited.len().min(NAMED_MAX));
         let others = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
         text.push_str(&format!(
-            "attention groups without a leader miss these members: {}{others}\n",
+            "attention groups without a leader are waiting for these members: {}{others}\n",
             first.join(", ")
         ));
     }
@@ -113,17 +113,17 @@ pub(crate) fn attention(of: &Cluster) -> String {
         + &first_problems(not_ready, "more members are not ready")
 }
 
-/// Returns a line for each of the first problems of a kind, and one with the number of the others.
+/// Returns one line for each of the first problems of a kind, and one line that counts the rest.
 fn first_problems(mut problems: impl Iterator<Item = String>, others: &str) -> String {
     let mut lines: Vec<String> = problems.by_ref().take(NAMED_MAX).collect();
     match problems.count() {
         0 => {}
-        count => lines.push(format!("{count} {others}: -o json lists them")),
+        count => lines.push(format!("{count} {others}; -o json lists them")),
     }
     lines.iter().flat_map(|line| ["attention ", line, "\n"]).collect()
 }
 
-/// Returns the addresses of the silent members whose replicas the groups without a leader miss.
+/// Returns the addresses of the unresponsive members that host replicas of leaderless groups.
 fn awaited(of: &Cluster) -> Vec<&str> {
     let leaderless = of.groups.iter().filter(|group| group.state == "leaderless");
     let replicas = leaderless.flat_map(|group| &group.replicas);
@@ -132,12 +132,12 @@ fn awaited(of: &Cluster) -> Vec<&str> {
     silent.filter(|member| missing.contains(&*member.node)).map(|member| &*member.address).collect()
 }
 
-/// Returns the members with a wrong clock, and by how many milliseconds it is ahead.
+/// Returns the members with a skewed clock, and how many milliseconds each clock is ahead.
 fn wrong_clocks(of: &Cluster) -> impl Iterator<Item = (&Member, i64)> {
     of.members.iter().filter_map(|member| Some((member, member.clock_offset_ms?)))
 }
 
-/// Returns a sentence for each member with a wrong clock.
+/// Returns a message for each member with a skewed clock.
 pub(crate) fn clock_problems(of: &Cluster) -> impl Iterator<Item = String> {
     wrong_clocks(of).map(|(member, offset_ms)| {
         let (by, way) = clock_difference(offset_ms);
@@ -145,14 +145,14 @@ pub(crate) fn clock_problems(of: &Cluster) -> impl Iterator<Item = String> {
     })
 }
 
-/// Returns a difference of clocks in words: `24h`, `ahead of`.
+/// Formats a clock offset as an amount and a direction: `24h`, `ahead of`.
 fn clock_difference(offset_ms: i64) -> (String, &'static str) {
     let way = if offset_ms > 0 { "ahead of" } else { "behind" };
-    // A day is measured as a few milliseconds less.
+    // Round, because an offset of one day is measured as a few milliseconds less.
     (span(Duration::from_secs((offset_ms.unsigned_abs() + 500) / 1_000)), way)
 }
 
-/// Returns the addresses of members that do not answer and are not leaving.
+/// Returns the addresses of unresponsive members that are not leaving.
 pub(crate) fn silent(of: &Cluster) -> Vec<String> {
     let silent = of.members.iter().filter(|member| !member.answers && member.state != "leaving");
     silent.map(|member| member.address.clone()).collect()
@@ -220,8 +220,8 @@ mod tests {
         }
     }
 
-    /// Three members of which the third is silent; the second led shard 1 until a moment ago and does not know yet that
-    /// it lost it.
+    /// Three members, of which the third is unresponsive. The second has just lost the leadership of shard 1 and does
+    /// not know it yet.
     fn cluster() -> Cluster {
         let shard =
             |shard, moving| ShardInfo { shard, replicas: vec![1, 2, 3], moving, ..ShardInfo::default() };
@@ -248,11 +248,11 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_is_what_its_members_know_best() {
+    fn the_status_combines_the_newest_reports_of_all_members() {
         let shown = shown(&cluster(), ROWS_MAX);
         for line in [
             "attention silent members: 1, groups without a leader: 1, moving: 1",
-            "attention groups without a leader miss these members: n3:7000",
+            "attention groups without a leader are waiting for these members: n3:7000",
             "attention the clock of n2:7000 is 1d behind the others",
             "attention n2:7000 is not ready: the disk is nearly full",
             "0000000000000001  n1:7000  -     0.1.0    member             3         3      -",
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_table_begins_with_what_needs_a_hand() {
+    fn a_long_table_starts_with_the_rows_that_need_attention() {
         let shown = shown(&cluster(), 2);
         let first_words = |line: &str| line.split("  ").next().unwrap_or_default().to_owned();
         let lines: Vec<String> =
@@ -276,18 +276,18 @@ mod tests {
             "MEMBER",
             "0000000000000002",
             "0000000000000003",
-            "... 1 more, 0 of them not as they should be: --all lists them",
+            "... 1 more, 0 of which need attention; --all lists them",
             "",
             "GROUP",
             "shard 2",
             "shard 3",
-            "... 2 more, 0 of them not as they should be: --all lists them",
+            "... 2 more, 0 of which need attention; --all lists them",
         ];
         assert_eq!(lines, expected);
     }
 
     #[test]
-    fn of_many_members_with_a_problem_the_first_are_named() {
+    fn only_the_first_members_with_a_problem_are_named() {
         let state =
             DirectoryState { cluster: 9, members: (1..=1_000).map(info).collect(), ..Default::default() };
         let process = Some(ProcessStatus { not_ready: "stopping".to_owned(), ..Default::default() });
@@ -295,16 +295,16 @@ mod tests {
             |node| NodeStatus { node: Some(info(node)), process: process.clone(), ..Default::default() };
         let text = attention(&Cluster::of(Some(state), &(1..=1_000).map(status).collect::<Vec<_>>()));
         assert_eq!(text.matches("is not ready: stopping").count(), NAMED_MAX);
-        assert!(text.ends_with("attention 990 more members are not ready: -o json lists them\n"), "{text}");
+        assert!(text.ends_with("attention 990 more members are not ready; -o json lists them\n"), "{text}");
     }
 
     #[test]
-    fn members_that_do_not_answer_are_named() {
+    fn unresponsive_members_are_named() {
         assert_eq!(silent(&cluster()), ["n3:7000"]);
     }
 
     #[test]
-    fn as_json_it_says_the_same() {
+    fn json_output_has_the_same_content() {
         let json = serde_json::to_value(cluster()).expect("a document");
         assert_eq!(json["cluster"], "0000000000000009");
         assert_eq!(json["groups"][1]["leader_address"], "n1:7000");
@@ -317,9 +317,9 @@ mod tests {
     }
 
     #[test]
-    fn who_has_not_heard_of_a_cluster_says_so() {
+    fn a_node_without_a_cluster_is_reported_as_not_initialized() {
         let none = Cluster::of(None, &[]);
-        assert!(shown(&none, ROWS_MAX).starts_with("cluster   not founded"));
+        assert!(shown(&none, ROWS_MAX).starts_with("cluster   not initialized"));
         assert_eq!(serde_json::to_value(none).expect("a document")["cluster"], serde_json::Value::Null);
     }
 }

@@ -1,4 +1,4 @@
-//! Answers of nodes as text for people: columns as wide as their widest cell.
+//! Formats node responses as tables, with each column as wide as its widest cell.
 
 use crate::status::{named, standing};
 use banyan_backup::{Manifest, Part};
@@ -24,7 +24,7 @@ pub(crate) fn status(status: &NodeStatus) -> String {
         if node.zone.is_empty() { String::new() } else { format!(", zone {}", node.zone) },
     );
     match &status.directory {
-        None => text.push_str("cluster   not founded, or not heard of yet\n"),
+        None => text.push_str("cluster   not initialized, or not joined yet\n"),
         Some(directory) => {
             let settings = directory.settings.clone().unwrap_or_default();
             text.push_str(&format!(
@@ -75,7 +75,7 @@ fn members(members: &[NodeInfo], status: &NodeStatus) -> String {
         ]
     };
     let rows = members.iter().map(row).collect();
-    table(&["MEMBER", "ADDRESS", "ZONE", "RELEASE", "STATE", "REPLICAS", "LEADS (seen from here)"], rows)
+    table(&["MEMBER", "ADDRESS", "ZONE", "RELEASE", "STATE", "REPLICAS", "LEADS (local view)"], rows)
 }
 
 fn groups(status: &NodeStatus) -> String {
@@ -112,11 +112,11 @@ pub(crate) fn stored(stored: &[StoredRequests]) -> String {
             Timestamp(one.deadline_ms).to_string(),
         ]
     };
-    let header = ["SCL", "WHO ASKS", "CATEGORY", "REQUESTS", "SIZE", "OLDEST ACCEPTED", "FIRST DUE"];
+    let header = ["SCL", "ENTITY", "CATEGORY", "REQUESTS", "SIZE", "OLDEST ACCEPTED", "NEXT DEADLINE"];
     table(&header, stored.iter().map(row).collect())
 }
 
-/// A backup's description and a row for each of its files.
+/// Returns a backup's description and a row for each of its files.
 pub(crate) fn backup(manifest: &Manifest) -> String {
     let Manifest { about, parts } = manifest;
     let row = |part: &Part| {
@@ -124,7 +124,7 @@ pub(crate) fn backup(manifest: &Manifest) -> String {
     };
     let size = parts.iter().map(|part| part.bytes).sum();
     format!(
-        "backup    of cluster {:016x}, SCL {} at {}, by release {}\nmade      {} to {}, {}\n{}",
+        "backup    of cluster {:016x}, SCL {} at {}, by release {}\ncreated   {} to {}, {}\n{}",
         about.cluster,
         about.settings.scl_id,
         about.settings.scl_base,
@@ -136,7 +136,7 @@ pub(crate) fn backup(manifest: &Manifest) -> String {
     )
 }
 
-/// A key of an import that was refused.
+/// A key that an import rejected.
 pub(crate) struct RefusedKey {
     /// Line number in the file.
     pub(crate) line: usize,
@@ -149,7 +149,7 @@ pub(crate) fn not_taken(refused: &[RefusedKey]) -> String {
     let row = |one: &RefusedKey| {
         vec![one.line.to_string(), one.node.clone(), one.index.to_string(), one.why.clone()]
     };
-    table(&["LINE", "M2M NODE", "INDEX", "REFUSED BECAUSE"], refused.iter().map(row).collect())
+    table(&["LINE", "M2M NODE", "INDEX", "REASON"], refused.iter().map(row).collect())
 }
 
 pub(crate) fn keys(nodes: &[ListedNode]) -> String {
@@ -164,7 +164,7 @@ pub(crate) fn keys(nodes: &[ListedNode]) -> String {
             if node.barred { "revoked".to_owned() } else { "-".to_owned() },
         ]
     };
-    table(&["M2M NODE", "SCL", "ROOT KEYS IN USE", "CONNECTIONS", "BAR"], nodes.iter().map(row).collect())
+    table(&["M2M NODE", "SCL", "ROOT KEYS IN USE", "CONNECTIONS", "BLOCKED"], nodes.iter().map(row).collect())
 }
 
 pub(crate) fn keys_of(node: &ListedNode) -> String {
@@ -180,14 +180,14 @@ pub(crate) fn keys_of(node: &ListedNode) -> String {
         let expires = time(kmr.expires_ms);
         vec![kmr.index.to_string(), state(kmr).to_owned(), creation_time, expires, or_dash(&kmr.created_by)]
     });
-    text.push_str(&table(&["ROOT KEY", "STATE", "MADE", "EXPIRES", "BY"], kmrs.collect()));
+    text.push_str(&table(&["ROOT KEY", "STATE", "CREATED", "EXPIRES", "BY"], kmrs.collect()));
     let connections = node.connections.iter().map(|connection| {
         let by = connection.kmr_index.map_or("certificate".to_owned(), |index| format!("root key {index}"));
         let creation_time = time(connection.created_ms);
         let expires = time(connection.expires_ms);
         vec![format!("{:016x}", connection.connection), by, creation_time, expires]
     });
-    text.push_str(&table(&["CONNECTION", "BY", "MADE", "EXPIRES"], connections.collect()));
+    text.push_str(&table(&["CONNECTION", "BY", "CREATED", "EXPIRES"], connections.collect()));
     text
 }
 
@@ -207,7 +207,7 @@ pub(crate) fn tokens(tokens: &[ListedToken]) -> String {
             or_dash(&record.created_by),
         ]
     };
-    table(&["TOKEN", "FOR", "LABEL", "MADE", "EXPIRES", "BY"], tokens.iter().map(row).collect())
+    table(&["TOKEN", "FOR", "LABEL", "CREATED", "EXPIRES", "BY"], tokens.iter().map(row).collect())
 }
 
 pub(crate) fn state(kmr: &ListedKmr) -> &'static str {
@@ -220,7 +220,7 @@ pub(crate) fn state(kmr: &ListedKmr) -> &'static str {
     }
 }
 
-/// Returns the time as text; 0 stands for never.
+/// Formats a timestamp; returns `None` for 0, which means never.
 pub(crate) fn moment(at_ms: i64) -> Option<String> {
     (at_ms != 0).then(|| Timestamp(at_ms).to_string())
 }
@@ -245,7 +245,7 @@ mod tests {
     use banyan_proto::v1::{DirectoryState, ShardInfo, StorageStatus};
 
     #[test]
-    fn what_is_stored_stands_by_its_scl_and_the_most_urgent_first() {
+    fn stored_requests_are_sorted_by_scl_and_then_by_urgency() {
         let one = |target: &str, category| StoredRequests {
             target: target.to_owned(),
             entity: "/m2m/applications/a".to_owned(),

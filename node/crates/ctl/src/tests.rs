@@ -1,4 +1,4 @@
-//! Commands against a node that records what it is asked.
+//! Tests the commands against a mock node that records its requests.
 
 #![allow(clippy::unwrap_used)]
 
@@ -30,13 +30,13 @@ const NODE: &str = "000102030405060708090a0b0c0d0e0f";
 
 type Asked = Arc<Mutex<Vec<Question>>>;
 
-/// Number of questions for the status since something was placed.
+/// Number of status requests since the last placement request.
 type Looks = Arc<Mutex<Option<u32>>>;
 
 type Pieces = tokio_stream::Iter<std::vec::IntoIter<Result<v1::CopyPiece, Status>>>;
 
-/// A node that accepts every key but those with an index over 5, and leads the only shard. It learns late of what was
-/// placed, and carries it out.
+/// A mock node that accepts every key with an index up to 5, and leads the only shard. It learns of a placement change
+/// late, and then executes it.
 struct Node {
     asked: Asked,
     address: String,
@@ -44,7 +44,7 @@ struct Node {
 }
 
 impl Node {
-    /// Returns the epoch of its directory, and whether the shard moves.
+    /// Returns the node's metadata epoch, and whether the shard is moving.
     fn look(&self) -> (u64, bool) {
         let mut looks = self.looks.lock().unwrap();
         let Some(looks) = &mut *looks else { return (1, false) };
@@ -151,7 +151,7 @@ impl Admin for Node {
     }
 }
 
-/// A node that answers until it is dropped.
+/// A mock node that serves until it is dropped.
 pub(crate) struct Answering {
     asked: Asked,
     looks: Looks,
@@ -233,7 +233,7 @@ impl Bench {
 }
 
 #[test]
-fn options_for_the_node_may_stand_anywhere() {
+fn connection_options_work_before_and_after_the_subcommand() {
     let options =
         ["--node", "a:1", "--ca", "ca", "--certificate", "c", "--key", "k", "--connect-seconds", "3"];
     let parse = |words: Vec<&str>| Program::try_parse_from(words).unwrap_or_else(|error| panic!("{error}"));
@@ -248,8 +248,23 @@ fn options_for_the_node_may_stand_anywhere() {
     parse(vec!["ctl", "--node", "a:1", "top", "--once"]);
 }
 
+#[test]
+fn device_rejected_also_parses_under_its_alias_strangers() {
+    for name in ["rejected", "strangers"] {
+        let program = Program::try_parse_from(["ctl", "device", name, "--node", "a:1"]).unwrap();
+        let crate::Command::Device(crate::device::Command::Strangers(node)) = program.arguments.command
+        else {
+            panic!("`device {name}` parsed as another command")
+        };
+        assert_eq!(node.node, "a:1", "{name}");
+    }
+    let program = Program::command();
+    let device = program.find_subcommand("device").unwrap();
+    assert_eq!(device.find_subcommand("strangers").unwrap().get_name(), "rejected");
+}
+
 #[tokio::test]
-async fn sealed_keys_are_imported_in_batches_and_what_is_refused_is_told() {
+async fn sealed_keys_are_imported_in_batches_and_rejected_keys_are_reported() {
     let bench = Bench::start().await;
     let key = bench.file("transfer", &"07".repeat(32));
     let line = |index| format!("{{\"node\":\"{NODE}\",\"index\":{index},\"kmr\":\"{}\"}}\n", "2a".repeat(32));
@@ -282,7 +297,7 @@ async fn sealed_keys_are_imported_in_batches_and_what_is_refused_is_told() {
 }
 
 #[tokio::test]
-async fn a_rotated_key_goes_to_a_file_of_its_owner_only() {
+async fn a_rotated_key_is_written_to_an_owner_only_file() {
     let bench = Bench::start().await;
     let out = bench.path("key");
     let shown = out.to_str().unwrap();
@@ -302,11 +317,11 @@ async fn a_rotated_key_goes_to_a_file_of_its_owner_only() {
     bench.asked();
     let again = bench.run(&["keys", "rotate", NODE, "--out", shown]).await;
     assert!(matches!(again, Err(CtlError::File { .. })), "{again:?}");
-    assert_eq!(bench.asked(), [], "a key that has nowhere to go is not made");
+    assert_eq!(bench.asked(), [], "no key is created if it cannot be saved");
 }
 
 #[tokio::test]
-async fn a_revocation_names_what_it_ends() {
+async fn a_revocation_names_the_m2m_node_and_the_key_index() {
     let bench = Bench::start().await;
     bench.run(&["keys", "revoke", NODE, "--index", "3"]).await.unwrap();
     bench.run(&["keys", "revoke", NODE]).await.unwrap();
@@ -319,7 +334,7 @@ async fn a_revocation_names_what_it_ends() {
 }
 
 #[tokio::test]
-async fn a_token_goes_to_a_file_of_its_owner_and_only_its_digest_to_the_node() {
+async fn a_token_is_written_to_an_owner_only_file_and_the_node_gets_only_its_digest() {
     let bench = Bench::start().await;
     let out = bench.path("token");
     let shown = out.to_str().unwrap();
@@ -347,11 +362,11 @@ async fn a_token_goes_to_a_file_of_its_owner_and_only_its_digest_to_the_node() {
 
     let again = bench.run(&create).await;
     assert!(matches!(again, Err(CtlError::File { .. })), "{again:?}");
-    assert_eq!(bench.asked(), [], "a token that has nowhere to go is not made");
+    assert_eq!(bench.asked(), [], "no token is created if it cannot be saved");
 }
 
 #[tokio::test]
-async fn a_backup_is_made_once_and_read_back() {
+async fn a_backup_can_be_verified_and_is_never_overwritten() {
     let bench = Bench::start().await;
     let folder = bench.path("backup");
     let name = folder.to_str().unwrap();
@@ -369,7 +384,7 @@ async fn a_backup_is_made_once_and_read_back() {
 }
 
 #[tokio::test]
-async fn a_node_that_cannot_be_reached_yet_is_waited_for() {
+async fn connecting_is_retried_until_the_node_is_reachable() {
     let address = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
     let status = |wait| {
         let all = ["ctl", "status", "--node", &address.to_string(), "--connect-seconds", wait];
@@ -385,12 +400,12 @@ async fn a_node_that_cannot_be_reached_yet_is_waited_for() {
 }
 
 #[tokio::test]
-async fn a_connection_that_breaks_is_no_refusal() {
+async fn a_broken_connection_is_not_a_rejection() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let breaking = async {
         let (mut stream, _) = listener.accept().await.unwrap();
-        // Read the connection's preface and the question, and do not answer.
+        // Read the connection preface and the request, and do not respond.
         let mut heard = 0;
         while heard < 100 {
             heard += stream.read(&mut [0; 1_024]).await.unwrap();
@@ -404,7 +419,7 @@ async fn a_connection_that_breaks_is_no_refusal() {
 }
 
 #[tokio::test]
-async fn a_node_with_tls_says_which_options_are_missing_and_one_without_which_are_too_many() {
+async fn a_tls_mismatch_reports_which_options_to_add_or_omit() {
     let folder = tempfile::tempdir().unwrap();
     let made = ["certs", folder.path().to_str().unwrap()];
     certs::run(&Certs::parse_from(made).arguments).unwrap();
@@ -425,8 +440,8 @@ async fn a_node_with_tls_says_which_options_are_missing_and_one_without_which_ar
     status(&encrypted, &files).await.unwrap();
     status(&plain, &[]).await.unwrap();
     for (failure, expected) in [
-        (status(&encrypted, &[]).await, format!("{} expects TLS: give --ca", encrypted.address)),
-        (status(&plain, &files).await, format!("{} does not use TLS: leave out --ca", plain.address)),
+        (status(&encrypted, &[]).await, format!("{} requires TLS: pass --ca", encrypted.address)),
+        (status(&plain, &files).await, format!("{} does not use TLS: omit --ca", plain.address)),
     ] {
         let failure = failure.unwrap_err();
         assert!(failure.to_string().starts_with(&expected), "{failure:?}");
@@ -435,21 +450,21 @@ async fn a_node_with_tls_says_which_options_are_missing_and_one_without_which_ar
 }
 
 #[test]
-fn an_empty_address_is_refused() {
+fn an_empty_address_is_rejected() {
     let refusal = Program::try_parse_from(["ctl", "status", "--node", ""]).err().unwrap().to_string();
-    assert!(refusal.contains("must be host:port, as node-0:7000"), "{refusal}");
+    assert!(refusal.contains("must be host:port, such as node-0:7000"), "{refusal}");
 }
 
 #[tokio::test]
-async fn a_node_that_has_not_heard_of_a_change_does_not_end_the_wait_for_it() {
+async fn stale_metadata_does_not_end_the_wait_for_a_change() {
     let bench = Bench::start().await;
     bench.run(&["shard", "move", "1", "--from", "0", "--to", "0"]).await.unwrap();
     let looks = *bench.node.looks.lock().unwrap();
-    assert_eq!(looks, Some(5), "the first that shows the replica at rest after its move");
+    assert_eq!(looks, Some(5), "the first poll that shows the completed move");
 }
 
 #[tokio::test]
-async fn an_exit_code_says_what_to_do_next() {
+async fn exit_codes_distinguish_the_kinds_of_failure() {
     let bench = Bench::start().await;
     bench.run(&["status", "-o", "json"]).await.unwrap();
     let refused = bench.run(&["node", "drain", "nobody:1", "--output", "json"]).await.unwrap_err();
@@ -465,7 +480,7 @@ async fn an_exit_code_says_what_to_do_next() {
 }
 
 #[tokio::test]
-async fn what_would_be_refused_ends_with_1() {
+async fn explain_exits_with_1_if_the_request_would_be_rejected() {
     let bench = Bench::start().await;
     let explain =
         async |method, path| bench.run(&["explain", "--from", "na", "--method", method, path]).await;
@@ -479,7 +494,7 @@ async fn what_would_be_refused_ends_with_1() {
 }
 
 #[test]
-fn variables_stand_for_the_options_of_a_connection() {
+fn connection_options_have_environment_variables() {
     let program = Program::command();
     let status = program.find_subcommand("status").unwrap();
     for name in ["node", "ca", "certificate", "key"] {
@@ -489,7 +504,7 @@ fn variables_stand_for_the_options_of_a_connection() {
     }
 }
 
-/// Answers as an SCL does, but fails the request with this number.
+/// Responds like an SCL, but fails the request with the index `fails`.
 fn scl(
     fails: Option<usize>,
     seen: Arc<Mutex<Vec<String>>>,

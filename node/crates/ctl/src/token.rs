@@ -1,6 +1,6 @@
 //! `banyan ctl token`: the bearer tokens of applications.
 //!
-//! A token is generated here and shown once; the cluster gets its SHA-256 only and cannot show the token again.
+//! A token is generated locally and shown once. The cluster receives only its SHA-256 and cannot show the token again.
 
 use crate::{
     CtlError, NodeArguments,
@@ -29,23 +29,23 @@ use std::{
 };
 use zeroize::Zeroizing;
 
-/// Number of tokens in one answer.
+/// Number of tokens per response.
 const PAGE: u32 = 500;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Command {
-    /// Create a token for an application and show it this once
+    /// Create a token for an application; the token is shown only once
     Create {
-        /// Id of the application, or another requestingEntity as a path with sclBase or a URI
+        /// Application ID, or any requestingEntity as a URI or a path that includes sclBase
         #[arg(long = "for", value_name = "APPLICATION")]
         entity: String,
-        /// Lifetime of the token: a number and `m`, `h` or `d`. Without it the token is valid until it is revoked
+        /// Lifetime of the token: a number followed by `m`, `h` or `d`. If omitted, the token is valid until revoked
         #[arg(long, value_parser = lifetime, value_name = "TIME")]
         expires: Option<Duration>,
-        /// Name of the token in lists and for its revocation
+        /// Label that identifies the token in `list` and `revoke`
         #[arg(long, default_value = "", value_name = "TEXT")]
         label: String,
-        /// File for the token; must not exist, only its owner may read it. `-` is standard output
+        /// File to write the token to, readable only by its owner; must not exist. `-` is standard output
         #[arg(long, default_value = "-", value_name = "FILE")]
         out: PathBuf,
         #[command(flatten)]
@@ -56,9 +56,9 @@ pub(crate) enum Command {
         #[command(flatten)]
         node: NodeArguments,
     },
-    /// Revoke a token; every edge refuses it within a second
+    /// Revoke a token; every edge rejects it within a second
     Revoke {
-        /// At least 8 digits of its digest, as `list` shows it, or its label; must match one token only
+        /// The token's label, or at least 8 digits of its digest as shown by `list`; must match exactly one token
         token: String,
         #[command(flatten)]
         node: NodeArguments,
@@ -66,7 +66,7 @@ pub(crate) enum Command {
 }
 
 fn lifetime(text: &str) -> Result<Duration, &'static str> {
-    const WRONG: &str = "must be a number over 0 and m, h or d, as 90d";
+    const WRONG: &str = "must be a positive number followed by m, h or d, such as 90d";
     let seconds = match text.as_bytes().last() {
         Some(b'm') => 60,
         Some(b'h') => 3_600,
@@ -117,7 +117,7 @@ async fn make(
     node: &NodeArguments,
 ) -> Result<(), CtlError> {
     let entity = absolute(entity, node).await?;
-    // The file comes first: without a place to store the token, none is created.
+    // Create the file first, so that no token is issued that cannot be saved.
     let to_stdout = out == Path::new("-");
     let file = if to_stdout { None } else { Some(keys::create(out)?) };
     let (token, listed) = match create(entity, expires, label, node).await {
@@ -133,19 +133,19 @@ async fn make(
         Some(file) => {
             write(file, out, &token)?;
             let listed = table::tokens(&[listed]);
-            print(format_args!("{listed}the token is in {}\n", out.display())).map_err(CtlError::Print)
+            print(format_args!("{listed}wrote the token to {}\n", out.display())).map_err(CtlError::Print)
         }
         None => {
-            // The token alone goes to standard output, so that another program can take it.
+            // Only the token goes to standard output, so that scripts can capture it.
             let mut notes = io::stderr();
-            let noted = writeln!(notes, "{}the token, which is not shown again:", table::tokens(&[listed]));
+            let noted = writeln!(notes, "{}token (shown only once):", table::tokens(&[listed]));
             let printed = noted.and_then(|()| io::stdout().write_all(token.as_bytes()));
             printed.map_err(|source| CtlError::File { file: out.to_owned(), source })
         }
     }
 }
 
-/// Returns the requestingEntity of an application's id, with the path of sclBase that the node reports.
+/// Converts an application ID to a requestingEntity, using the sclBase path that the node reports.
 pub(crate) async fn absolute(entity: String, node: &NodeArguments) -> Result<String, CtlError> {
     if entity.contains('/') {
         return Ok(entity);
@@ -154,7 +154,7 @@ pub(crate) async fn absolute(entity: String, node: &NodeArguments) -> Result<Str
     Ok(node.scl().await?.address(&path))
 }
 
-/// Creates a token; returns a line with it, and the cluster's record of it.
+/// Creates a token. Returns the token with a trailing newline, and the cluster's record of it.
 pub(crate) async fn create(
     entity: String,
     expires: Option<Duration>,
@@ -175,7 +175,7 @@ pub(crate) async fn create(
     }
 }
 
-/// Revokes the token that digits of its digest or its label name.
+/// Revokes the token identified by its label or by digits of its digest.
 pub(crate) async fn revoke(named: String, node: &NodeArguments) -> Result<ListedToken, CtlError> {
     let revoke = RevokeToken { named, source: SOURCE.to_owned() };
     match node.keys(Question::RevokeToken(revoke)).await? {

@@ -1,10 +1,10 @@
 //! `banyan ctl top`: a live view of the cluster in a terminal.
 //!
-//! Every member is polled on its own, so one that does not answer delays no other. The answers are kept ([`heard`]),
-//! made into tables ([`snapshot`]) and drawn ([`frame`]); keys change what is drawn ([`state`]). None of these modules
-//! does any I/O. Nodes are polled only while the view runs, and count nothing for it otherwise.
+//! Each member is polled independently, so an unresponsive member delays no other. The responses are stored
+//! (`answers`), turned into tables ([`snapshot`]) and drawn ([`frame`]); key presses change what is drawn ([`state`]).
+//! None of these modules does any I/O. Nodes are polled only while the view runs, and collect nothing for it otherwise.
 //!
-//! The terminal is restored on every way out: a key, a signal, an error, a panic.
+//! The terminal is restored on every exit path: a key press, a signal, an error, or a panic.
 
 mod answers;
 mod frame;
@@ -43,18 +43,18 @@ use tokio::{
 };
 use tonic::transport::Channel;
 
-/// Time limit for an answer, after which a member counts as silent.
+/// Response timeout, after which a member is shown as `silent`.
 const PATIENCE: Duration = Duration::from_secs(2);
 /// Interval between the two polls of `--once`, from which rates are computed.
 const ONCE: Duration = Duration::from_secs(1);
-/// After a snapshot the next one waits this many times as long as it took: in a large cluster, one for each answer
-/// would take longer than the interval between two polls.
+/// The delay before the next snapshot, as a multiple of the time that the last one took. In a large cluster, one
+/// snapshot per response would take longer than the polling interval.
 const SNAPSHOT_PAUSE: u32 = 4;
 
 /// Options of `banyan ctl top`.
 #[derive(Args, Debug)]
 pub(crate) struct Top {
-    /// Nodes to ask first, host:port (gRPC); they name the other members. Give several in case one is down
+    /// gRPC addresses (host:port) of the nodes from which to discover the members. List several in case one is down
     #[arg(
         id = "node",
         long = "node",
@@ -67,10 +67,10 @@ pub(crate) struct Top {
     nodes: Vec<String>,
     #[command(flatten)]
     tls: TlsArguments,
-    /// Seconds between two polls
+    /// Polling interval in seconds
     #[arg(long, value_name = "SECONDS", default_value = "2", value_parser = every)]
     every: Duration,
-    /// Print the current state as text and exit; the default where there is no terminal
+    /// Print the current state as text and exit; the default without a terminal
     #[arg(long)]
     once: bool,
     /// Print every row as text, not only the first 100 of each table
@@ -82,7 +82,7 @@ fn every(text: &str) -> Result<Duration, String> {
     let every = text.parse().ok().and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
     every
         .filter(|every| (EVERY_MIN..=EVERY_MAX).contains(every))
-        .ok_or_else(|| format!("from {} to {}", EVERY_MIN.as_secs_f64(), EVERY_MAX.as_secs()))
+        .ok_or_else(|| format!("must be between {} and {} seconds", EVERY_MIN.as_secs_f64(), EVERY_MAX.as_secs()))
 }
 
 pub(crate) async fn run(top: Top, output: Output) -> Result<(), CtlError> {
@@ -99,7 +99,7 @@ pub(crate) async fn run(top: Top, output: Output) -> Result<(), CtlError> {
 }
 
 /// # Errors
-/// No member answered.
+/// No member responded.
 async fn poll_twice(answers: &mut ClusterAnswers, asker: &mut Asker) -> Result<(), CtlError> {
     let mut failure = None;
     for pause in [Duration::ZERO, ONCE] {
@@ -116,9 +116,10 @@ async fn poll_twice(answers: &mut ClusterAnswers, asker: &mut Asker) -> Result<(
     }
 }
 
-/// Draws the view until a key or a signal ends it.
+/// Draws the view until a key press or a signal closes it.
 async fn watch(answers: &mut ClusterAnswers, asker: &mut Asker, mut state: State) -> Result<(), CtlError> {
-    // Signals are caught before the terminal is taken: the default handler would not restore it.
+    // Install the signal handlers before entering raw mode, because the default handlers would not restore the
+    // terminal.
     let mut resized = signal(SignalKind::window_change()).map_err(CtlError::Terminal)?;
     let ends = [SignalKind::terminate(), SignalKind::interrupt(), SignalKind::hangup(), SignalKind::quit()];
     let mut ends = ends.into_iter().map(signal).collect::<Result<Vec<_>, _>>().map_err(CtlError::Terminal)?;
@@ -142,7 +143,7 @@ async fn watch(answers: &mut ClusterAnswers, asker: &mut Asker, mut state: State
                 is_outdated = true;
             }
             Some(answer) = asker.answer() => {
-                // A failure is shown among the troubles, and the next poll asks again.
+                // A failure is shown in the list of problems, and the next poll retries.
                 record(answers, answer);
                 asker.ask(answers, answers.new_ones());
                 is_outdated = true;
@@ -157,7 +158,7 @@ async fn watch(answers: &mut ClusterAnswers, asker: &mut Asker, mut state: State
             key = keys.recv() => match key.map(|key| state.press(key, &view)) {
                 Some(KeyEffect::Go) => {}
                 Some(KeyEffect::Redraw) => screen.clear().map_err(CtlError::Terminal)?,
-                // The same if the terminal was closed.
+                // `None` means that the terminal was closed.
                 Some(KeyEffect::Quit) | None => return Ok(()),
             },
             _ = resized.recv() => {}
@@ -171,7 +172,7 @@ fn snapshot(answers: &ClusterAnswers) -> Snapshot {
     Snapshot::of(answers, Instant::now(), now)
 }
 
-/// Keeps an answer. A failure is kept and returned.
+/// Records a response or a failure, and returns the failure.
 fn record(
     answers: &mut ClusterAnswers,
     (address, answer): (String, Result<NodeStatus, CtlError>),
@@ -200,21 +201,21 @@ async fn first(signals: &mut [Signal]) {
     .await;
 }
 
-/// Polls members over connections that are kept.
+/// Polls members over persistent connections.
 #[derive(Default)]
 struct Asker {
     tls: TlsArguments,
-    /// Connections to the members that answered their last question.
+    /// Connections to the members that responded to their last request.
     channels: BTreeMap<String, Channel>,
     under_way: BTreeSet<String>,
     questions: JoinSet<(String, StatusResult)>,
 }
 
-/// Answer of a member, and the connection for the next question.
+/// A member's response, and the connection for the next request.
 type StatusResult = Result<(NodeStatus, Channel), CtlError>;
 
 impl Asker {
-    /// Asks members, except those whose last question is still open.
+    /// Queries the members, except those with a request in flight.
     fn ask(&mut self, answers: &ClusterAnswers, addresses: BTreeSet<String>) {
         let request = status_after(answers.directory());
         for address in addresses {
@@ -229,7 +230,7 @@ impl Asker {
         }
     }
 
-    /// Returns the next answer; `None` if no question is open. Cancel safe.
+    /// Returns the next response; `None` if no request is in flight. Cancel safe.
     async fn answer(&mut self) -> Option<(String, Result<NodeStatus, CtlError>)> {
         let (address, answer) = match self.questions.join_next().await? {
             Ok(answered) => answered,
@@ -245,7 +246,7 @@ impl Asker {
 }
 
 impl NodeArguments {
-    /// Asks over an existing connection or a new one, and returns it.
+    /// Requests the status over an existing or new connection, and returns the connection for reuse.
     async fn status_by(&self, channel: Option<Channel>, request: StatusRequest) -> StatusResult {
         let exchange = async {
             let channel = match channel {

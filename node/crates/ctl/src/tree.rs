@@ -1,4 +1,4 @@
-//! Requests to the resource tree in the name of the SCL.
+//! Requests to the resource tree on behalf of the SCL.
 
 use crate::{CtlError, NodeArguments, TIMEOUT};
 use banyan_client::{Client, Config};
@@ -24,7 +24,7 @@ impl Tree {
         Instant::now() + TIMEOUT
     }
 
-    /// Sends a request; a refusal is an error, except that something is not there.
+    /// Sends a request. Returns `None` for NotFound, and an error for any other rejection.
     pub(crate) async fn ask(
         &self,
         method: Method,
@@ -44,7 +44,7 @@ impl Tree {
         }
     }
 
-    /// Returns a resource; `None` if there is none.
+    /// Retrieves a resource; `None` if it does not exist.
     pub(crate) async fn retrieve(&self, target: &Path) -> Result<Option<Representation>, CtlError> {
         let answer = self.ask(Method::Retrieve, target, Body::None).await?;
         Ok(answer.and_then(|answer| match answer.body {
@@ -54,7 +54,7 @@ impl Tree {
     }
 }
 
-/// Returns the failure of a command for something that is not there.
+/// Returns the error for a missing resource.
 pub(crate) fn missing(target: &Path) -> CtlError {
-    CtlError::NotPlaced(format!("there is no {target}"))
+    CtlError::NotPlaced(format!("{target} not found"))
 }

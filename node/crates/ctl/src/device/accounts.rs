@@ -1,6 +1,7 @@
-//! `banyan ctl device add` and `remove`: the devices that may log in (decision 55).
+//! `banyan ctl device add` and `remove`: manage the devices that may authenticate (decision 55).
 //!
-//! A device gets a root key like any M2M node, and its password is made from that. The key itself is not kept anywhere else.
+//! A device gets a root key like any M2M node, and its password is derived from that key. The key is stored only in the
+//! cluster.
 
 use crate::{
     CtlError, NodeArguments,
@@ -23,18 +24,18 @@ use zeroize::Zeroizing;
 
 #[derive(Args, Debug)]
 pub(crate) struct Add {
-    /// The id of its scl
+    /// ID of the device's scl
     scl: String,
-    /// The name with which it logs in; of a device with OMA DM its id, such as IMEI:493005100592800. Default: the id of its scl
+    /// User name of the device; for OMA DM, the device ID, such as IMEI:493005100592800. Default: the ID of its scl
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
-    /// The commonName of its certificate, if it has one
+    /// commonName of the device's certificate, if it has one
     #[arg(long, value_name = "NAME")]
     common_name: Option<String>,
-    /// Its protocol
+    /// Management protocol of the device
     #[arg(long, value_enum, default_value_t = Protocol::Tr069)]
     protocol: Protocol,
-    /// File for the password; must not exist, only its owner may read it. `-` is standard output
+    /// File to write the password to, readable only by its owner; must not exist. `-` is standard output
     #[arg(long, default_value = "-", value_name = "FILE")]
     out: PathBuf,
     #[command(flatten)]
@@ -45,7 +46,7 @@ pub(crate) struct Add {
 enum Protocol {
     Tr069,
     OmaDm,
-    /// The user is its identity for DTLS, and the password its key in hexadecimal digits
+    /// The user is the DTLS PSK identity, and the password is the key in hexadecimal
     Lwm2m,
 }
 
@@ -54,7 +55,7 @@ impl Protocol {
     fn name(self) -> &'static str {
         match self {
             Protocol::Tr069 => "BBF_TR069",
-            // ETSI M2M does not know LwM2M.
+            // ETSI M2M has no value for LwM2M.
             Protocol::OmaDm | Protocol::Lwm2m => "OMA_DM",
         }
     }
@@ -63,7 +64,7 @@ impl Protocol {
 pub(super) async fn add(add: Add, output: Output) -> Result<(), CtlError> {
     let Add { scl, user, common_name, protocol, out, node } = add;
     let user = user.unwrap_or_else(|| scl.clone());
-    // The file comes first: without a place for the password, none is made.
+    // Create the file first, so that no password is issued that cannot be saved.
     let file = if out == Path::new("-") { None } else { Some(keys::create(&out)?) };
     let creation = async {
         let is_new = create_scl(&scl, protocol, &node).await?;
@@ -91,12 +92,12 @@ pub(super) async fn add(add: Add, output: Output) -> Result<(), CtlError> {
         result["password"] = json!(*password);
     }
     output.print(result, || {
-        let scl = if is_new { "created" } else { "was there" };
+        let scl = if is_new { "created" } else { "already exists" };
         format!("scl       {scl}\nuser      {user}\npassword  {password_text}\n")
     })
 }
 
-/// Creates the scl of a device; returns false if there is one.
+/// Creates the device's scl; returns false if it already exists.
 async fn create_scl(id: &str, protocol: Protocol, node: &NodeArguments) -> Result<bool, CtlError> {
     let tree = Tree::open(node).await?;
     let scls = ResourcePath::scl_base().child("scls");
@@ -112,14 +113,14 @@ async fn create_scl(id: &str, protocol: Protocol, node: &NodeArguments) -> Resul
     tree.ask(Method::Create, &scls, Body::Representation(scl)).await.map(|_| true)
 }
 
-/// Returns the link of a device. A device has no resources of its own, so the link only has to be unique. Host names ignore case
-/// and ids do not, so the host is a hash of the id.
+/// Returns the `link` attribute for a device. A device has no resources of its own, so the link only has to be unique.
+/// Host names are case-insensitive and IDs are not, so the host is a hash of the ID.
 fn link(id: &str) -> String {
     let digest = digest::digest(&digest::SHA256, id.as_bytes());
     format!("http://{}.invalid/m2m", HEXLOWER.encode(&digest.as_ref()[..16]))
 }
 
-/// Creates a root key for a device and returns the password that is made from it.
+/// Creates a root key for a device and returns the password derived from it.
 async fn create_password(
     scl: &str,
     alias: Vec<String>,
@@ -134,7 +135,7 @@ async fn create_password(
         alias,
         ..ProvisionedKey::default()
     };
-    // A DTLS server chooses the key before the client has proved it, so two keys cannot be valid together.
+    // A DTLS server chooses the key before the client has authenticated, so two keys cannot be valid at the same time.
     let revokes_previous = matches!(protocol, Protocol::Lwm2m);
     let add = AddDevice { key: Some(provisioned), revokes_previous, source: SOURCE.to_owned() };
     match node.keys(Question::AddDevice(add)).await? {
@@ -157,12 +158,12 @@ pub(super) async fn remove(scl: &str, node: &NodeArguments, output: Output) -> R
         source: SOURCE.to_owned(),
     };
     match node.keys(Question::RemoveDevice(remove)).await? {
-        None => output.print(json!({ "removed": scl }), || format!("{scl} cannot log in any more\n")),
+        None => output.print(json!({ "removed": scl }), || format!("removed {scl}; it can no longer authenticate\n")),
         Some(_) => Err(node.unexpected()),
     }
 }
 
-/// Returns the status of a device in the keys' group.
+/// Returns the device's status in the key group.
 pub(super) async fn status(tree: &Tree, scl: &str) -> Result<DeviceStatus, CtlError> {
     let status = tree.client.device_status(scl, tree.deadline()).await;
     status.map_err(|error| CtlError::NotPlaced(error.to_string()))

@@ -13,12 +13,12 @@ use futures_util::{StreamExt, stream};
 use serde::Serialize;
 use serde_json::json;
 
-/// Requests at once.
+/// Number of concurrent requests.
 const AT_ONCE: usize = 32;
 
 #[derive(Args, Debug)]
 pub(crate) struct List {
-    /// Most scls to look at, in the order of their names
+    /// Maximum number of scl resources to scan, in name order
     #[arg(long, default_value_t = 1_000)]
     limit: usize,
     #[command(flatten)]
@@ -31,7 +31,7 @@ struct Row {
     manufacturer: String,
     model: String,
     firmware: String,
-    /// Commands that have not ended.
+    /// Number of pending commands.
     commands: usize,
     removed: bool,
 }
@@ -61,18 +61,18 @@ pub(super) async fn list(list: List, output: Output) -> Result<(), CtlError> {
         let header = ["DEVICE", "MANUFACTURER", "MODEL", "FIRMWARE", "COMMANDS", "STATE"];
         let mut text = table(&header, devices.iter().map(row).collect());
         if more > 0 {
-            text.push_str(&format!("{more} further scls were not looked at: see --limit\n"));
+            text.push_str(&format!("{more} more scl resources were not scanned; raise --limit to include them\n"));
         }
         text
     })
 }
 
-/// Returns a device; `None` if the scl is no managed device.
+/// Returns the row for a device; `None` if the scl is not a managed device.
 async fn row(tree: &Tree, scl: String) -> Result<Option<Row>, CtlError> {
     let mgmt_objs = mgmt_objs(&scl);
     let described = tree.retrieve(&mgmt_objs.child(DEVICE_INFO)).await?;
     if described.is_none() {
-        // One that has not had a session is known by what `device add` has written.
+        // A device that has not had a session is recognized by the attribute that `device add` wrote.
         let stored = tree.retrieve(&mgmt_objs.parent().unwrap_or_default()).await?;
         if stored.is_none_or(|stored| stored.get("mgmtProtocolType").is_none()) {
             return Ok(None);

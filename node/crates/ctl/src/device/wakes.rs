@@ -1,4 +1,4 @@
-//! Failures to wake devices, as the edges report them: in the list of refused devices, without a source.
+//! Wake-up failures, which edges report in the list of rejected devices, without a source address.
 
 use crate::{
     CtlError, NodeArguments,
@@ -8,7 +8,7 @@ use banyan_client::edges;
 use banyan_proto::v1::RefusedDevice;
 use serde::Serialize;
 
-/// Characters of an id that a report has.
+/// Reports truncate device IDs to this many characters.
 const ID_MAX: usize = 64;
 
 /// The latest failure to wake a device.
@@ -18,12 +18,12 @@ pub(super) struct WakeFailure {
     pub(super) why: String,
 }
 
-/// Returns true if an entry of the list is such a failure.
+/// Returns true if the list entry is a wake-up failure.
 pub(super) fn is_failure(listed: &RefusedDevice) -> bool {
     edges::WakeFailure::read(listed).is_some()
 }
 
-/// Returns the latest failure that an edge knows of.
+/// Returns the latest wake-up failure that any edge reports for the device.
 pub(super) async fn latest_failure(scl: &str, node: &NodeArguments) -> Result<Option<WakeFailure>, CtlError> {
     let (edges, _) = connected(node).await?;
     let listed = edges.into_iter().filter_map(|edge| edge.report).flat_map(|report| report.refused_devices);
@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_latest_failure_of_a_device_counts() {
+    fn the_latest_wake_failure_of_a_device_is_returned() {
         let listed = |oui: &str, serial: &str, source: &str, at_ms, why: &str| RefusedDevice {
             oui: oui.to_owned(),
             serial_number: serial.to_owned(),

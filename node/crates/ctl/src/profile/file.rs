@@ -1,4 +1,4 @@
-//! The file with the profiles of a user: `banyan/profiles.toml` in the folder for settings.
+//! The user's profile file: `banyan/profiles.toml` in the configuration directory.
 
 use super::Profile;
 use banyan_program::settings::{self, SettingsError};
@@ -8,11 +8,11 @@ use std::{collections::BTreeMap, env, fs, io, path::PathBuf};
 /// First line of the file.
 const HEAD: &str = "# Written by `banyan profile`.\n\n";
 
-/// Failure to use the profiles.
+/// Failure to read, write or select a profile.
 #[derive(Debug, thiserror::Error)]
 pub enum ProfileError {
-    /// The environment names no folder for settings.
-    #[error("there is no place for profiles: set HOME")]
+    /// The environment specifies no configuration directory.
+    #[error("cannot locate the profile file; set HOME")]
     NoHome,
     /// The file cannot be read.
     #[error(transparent)]
@@ -27,18 +27,18 @@ pub enum ProfileError {
         source: io::Error,
     },
     /// No profile has this name.
-    #[error("there is no profile {0}: `banyan profile ls` shows them")]
+    #[error("profile {0} not found; `banyan profile ls` lists the profiles")]
     Unknown(String),
 }
 
-/// Returns the path of the file, if the environment names a folder for it.
+/// Returns the path of the file, if the environment specifies a configuration directory.
 pub(super) fn path() -> Option<PathBuf> {
     let settings = env::var_os("XDG_CONFIG_HOME").map(PathBuf::from).filter(|folder| folder.is_absolute());
     let settings = settings.or_else(|| Some(env::home_dir()?.join(".config")))?;
     Some(settings.join("banyan/profiles.toml"))
 }
 
-/// All profiles, as they are in the file.
+/// All profiles in the file.
 pub(super) struct Profiles {
     file: PathBuf,
     content: Content,
@@ -47,7 +47,7 @@ pub(super) struct Profiles {
 #[derive(Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 struct Content {
-    /// Name of the profile that is used if nothing names another one.
+    /// Name of the default profile.
     current: Option<String>,
     profiles: BTreeMap<String, Profile>,
 }
@@ -67,7 +67,7 @@ impl Profiles {
 
     /// Replaces the file.
     pub(super) fn write(&self) -> Result<(), ProfileError> {
-        // The file may be a link to where its owner keeps such files.
+        // The file may be a symlink, for example into a dotfiles directory.
         let file = fs::canonicalize(&self.file).unwrap_or_else(|_| self.file.clone());
         let new = file.with_extension(format!("{}.new", std::process::id()));
         let text = toml::to_string(&self.content).map_err(io::Error::other);
@@ -87,12 +87,12 @@ impl Profiles {
         self.content.profiles.iter()
     }
 
-    /// Returns the name of the profile in use.
+    /// Returns the name of the default profile.
     pub(super) fn current(&self) -> Option<&str> {
         self.content.current.as_deref()
     }
 
-    /// Saves a profile. The first one is used from then on.
+    /// Saves a profile. The first profile becomes the default.
     pub(super) fn put(&mut self, name: &str, profile: Profile) {
         self.content.profiles.insert(name.to_owned(), profile);
         if self.current().is_none_or(|current| self.get(current).is_none()) {
@@ -100,7 +100,7 @@ impl Profiles {
         }
     }
 
-    /// Uses a profile from now on.
+    /// Sets the default profile.
     pub(super) fn choose(&mut self, name: &str) -> Result<(), ProfileError> {
         if self.get(name).is_none() {
             return Err(ProfileError::Unknown(name.to_owned()));

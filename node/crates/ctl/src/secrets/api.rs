@@ -10,14 +10,14 @@ use serde_json::{Value, json};
 use std::{collections::BTreeMap, env, fs, path::Path, time::Duration};
 use zeroize::Zeroizing;
 
-/// Folder of the service account in each pod.
+/// The service account directory in every pod.
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 
-/// Content of a Secret: texts by their keys.
+/// Content of a Secret: text values by key.
 pub(crate) type Entries = BTreeMap<String, String>;
 
-/// Type of a Secret, by which Kubernetes checks its content.
+/// Type of a Secret, which determines how Kubernetes validates its content.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Kind {
     /// Has at least `tls.crt` and `tls.key`.
@@ -107,7 +107,8 @@ impl Api {
         Ok(status != StatusCode::CONFLICT)
     }
 
-    /// Returns the server's answer, also a refusal that says whether the Secret exists.
+    /// Sends a request and returns the response. A 404 for GET or a 409 for POST is not an error, because it indicates
+    /// whether the Secret exists.
     async fn ask(
         &self,
         verb: &'static str,
@@ -129,7 +130,7 @@ impl Api {
             .body(body)
             .map_err(|_| unreachable(SendError::Address { uri: address.clone() }))?;
         let (head, body) = self.client.send(request, ANSWER_WITHIN).await.map_err(unreachable)?.into_parts();
-        // The answer may come from a proxy; it is shown as it is.
+        // The response may come from a proxy and not be JSON, in which case it is shown verbatim.
         let answer = serde_json::from_slice(&body).unwrap_or(Value::Null);
         let status = head.status;
         let tells = if expects_none { StatusCode::NOT_FOUND } else { StatusCode::CONFLICT };

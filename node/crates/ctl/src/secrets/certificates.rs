@@ -1,4 +1,4 @@
-//! Certificates for ten years, from CAs whose keys are dropped after use.
+//! Certificates that are valid for ten years, from CAs whose keys are discarded after use.
 
 use super::api::Entries;
 use banyan_client::{EDGE_NAME, NODE_NAME};
@@ -9,7 +9,7 @@ use rcgen::{
 use time::{Duration, OffsetDateTime};
 
 const VALID: Duration = Duration::days(3_650);
-/// Time before the present from which certificates are valid, for clocks that are behind.
+/// How far certificates are backdated, to tolerate clock skew.
 const BEFORE: Duration = Duration::hours(1);
 
 /// Names of entries that Kubernetes and cert-manager expect.
@@ -20,8 +20,7 @@ pub(crate) const KEY: &str = "tls.key";
 pub(crate) const EDGE_CERTIFICATE: &str = "edge.crt";
 pub(crate) const EDGE_KEY: &str = "edge.key";
 
-/// Returns the nodes' certificate together with the edges', from one CA. The name in a certificate is a role, not a
-/// host.
+/// Returns the node and edge certificates, both from one CA. The name in a certificate is a role, not a host.
 pub(crate) fn of_cluster() -> Result<Entries, Error> {
     let ca = authority("banyan cluster CA")?;
     let both = [ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
@@ -33,13 +32,13 @@ pub(crate) fn of_cluster() -> Result<Entries, Error> {
     Ok(entries)
 }
 
-/// Returns the entries for edges, from those of nodes; `None` if these were not created here.
+/// Extracts the edges' entries from the nodes' entries; `None` if this command did not create them.
 pub(crate) fn of_edges(nodes: &Entries) -> Option<Entries> {
     let copied = [(CA, CA), (CERTIFICATE, EDGE_CERTIFICATE), (KEY, EDGE_KEY)];
     copied.into_iter().map(|(to, from)| Some((to.to_owned(), nodes.get(from)?.clone()))).collect()
 }
 
-/// Returns a server certificate for names and addresses.
+/// Returns a server certificate for host names and IP addresses.
 pub(crate) fn of_hosts(hosts: &[String]) -> Result<Entries, Error> {
     let ca = authority("banyan HTTPS CA")?;
     let (certificate, key) =

@@ -56,7 +56,7 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// Starts a server whose Role allows to `get` some Secrets and, if `create` is set, to create any.
+    /// Starts a server whose Role permits `get` on some Secrets and, if `create` is set, creating any Secret.
     async fn start(get: &'static [&'static str], create: bool) -> Cluster {
         let account = tempfile::tempdir().unwrap();
         let made = certificates::of_hosts(&["127.0.0.1".to_owned()]).unwrap();
@@ -142,7 +142,7 @@ fn answer(secrets: &Stored, get: &[&str], create: bool, request: &Request<String
 }
 
 #[tokio::test]
-async fn what_is_missing_is_made_and_what_is_there_is_left() {
+async fn missing_secrets_are_created_and_existing_ones_are_kept() {
     let cluster = Cluster::start(&NAMES, true).await;
     cluster.run().await.unwrap();
     let first = cluster.stored();
@@ -172,7 +172,7 @@ async fn what_is_missing_is_made_and_what_is_there_is_left() {
 }
 
 #[tokio::test]
-async fn certificates_of_nodes_and_edges_match_whatever_was_there() {
+async fn node_and_edge_certificates_match_whichever_secrets_existed() {
     let cluster = Cluster::start(&NAMES, true).await;
     cluster.run().await.unwrap();
     // An interrupted run, or an operator, left only the nodes' Secret.
@@ -182,8 +182,8 @@ async fn certificates_of_nodes_and_edges_match_whatever_was_there() {
 
     let nodes = cluster.delete("banyan-node-tls");
     let refused = cluster.run().await.unwrap_err().to_string();
-    let expected = "the Secret banyan-edge-tls is there and banyan-node-tls is not";
-    assert!(refused.starts_with(expected) && refused.contains("delete banyan-edge-tls, too"), "{refused}");
+    let expected = "the Secret banyan-edge-tls exists but banyan-node-tls does not";
+    assert!(refused.starts_with(expected) && refused.contains("delete banyan-edge-tls too"), "{refused}");
     assert!(!cluster.stored().contains_key("banyan-node-tls"));
 
     // The nodes' Secret was not created by this command.
@@ -197,7 +197,7 @@ async fn certificates_of_nodes_and_edges_match_whatever_was_there() {
         "{refused}"
     );
 
-    // Two runs at once.
+    // Two concurrent runs.
     cluster.secrets.lock().unwrap().clear();
     let (one, other) = tokio::join!(cluster.run(), cluster.run());
     one.and(other).unwrap();
@@ -207,7 +207,7 @@ async fn certificates_of_nodes_and_edges_match_whatever_was_there() {
 }
 
 #[tokio::test]
-async fn an_edge_reaches_a_node_with_what_was_made() {
+async fn an_edge_connects_to_a_node_with_the_generated_certificates() {
     let cluster = Cluster::start(&NAMES, true).await;
     cluster.run().await.unwrap();
     let nodes = cluster.entries("banyan-node-tls");
@@ -231,11 +231,11 @@ async fn an_edge_reaches_a_node_with_what_was_made() {
         Ok::<_, Box<dyn Error>>(())
     };
     ask("edge").await.unwrap();
-    assert!(ask("https").await.is_err(), "what devices see is no way into the cluster");
+    assert!(ask("https").await.is_err(), "the device-facing certificate must not grant cluster access");
 }
 
 #[tokio::test]
-async fn a_refusal_says_what_to_do() {
+async fn errors_state_the_remedy() {
     let cluster = Cluster::start(&NAMES[1..], true).await;
     let said = cluster.run().await.unwrap_err().to_string();
     assert!(said.contains("may not get the Secret banyan-node-tls: its Role must allow that"), "{said}");
@@ -246,13 +246,13 @@ async fn a_refusal_says_what_to_do() {
 
     fs::write(cluster.account.path().join("token"), "of-another").unwrap();
     let said = cluster.run().await.unwrap_err().to_string();
-    assert!(said.contains("refuses to get the Secret banyan-edge-tls: 401: Unauthorized"), "{said}");
+    assert!(said.contains("rejected the request to get the Secret banyan-edge-tls: 401: Unauthorized"), "{said}");
 
     // A server that the service account's CA did not certify.
     let other = certificates::of_hosts(&["127.0.0.1".to_owned()]).unwrap();
     fs::write(cluster.account.path().join("ca.crt"), &other["ca.crt"]).unwrap();
     let said = with_causes(&cluster.run().await.unwrap_err());
-    assert!(said.contains("does not answer") && said.contains("certificate"), "{said}");
+    assert!(said.contains("no response from") && said.contains("certificate"), "{said}");
 
     let empty = tempfile::tempdir().unwrap();
     let nothing = Api::at(cluster.web.address.clone(), empty.path(), "scl", &[]);
@@ -261,7 +261,7 @@ async fn a_refusal_says_what_to_do() {
 }
 
 #[test]
-fn wrong_options_are_refused() {
+fn invalid_options_are_rejected() {
     let parse = |options: &[&str]| {
         let all = ["secrets", "--namespace=scl"].iter().chain(options);
         Program::try_parse_from(all).map(drop).map_err(|error| error.to_string())

@@ -1,4 +1,4 @@
-//! A small HTTP server; a function answers every request.
+//! A small HTTP server that passes every request to a handler function.
 
 use banyan_net::tls::ServerConfig;
 use bytes::Bytes;
@@ -62,7 +62,7 @@ where
         let response = Response::builder().status(status).body(Full::new(Bytes::from(said))).unwrap();
         Ok::<_, Infallible>(response)
     });
-    // A client may close the connection once it has its answer.
+    // A client may close the connection once it has its response.
     if let Err(error) = http1::Builder::new().serve_connection(stream, service).await {
         println!("a connection ended: {error}");
     }

@@ -1,6 +1,6 @@
-//! The latest answers and failures of all members, from which the view is made.
+//! The latest responses and failures of all members, from which the view is built.
 //!
-//! Answers are kept: a member that falls silent stays in the view, and if no member answers, the last list of members
+//! Responses are retained: an unresponsive member stays in the view, and if no member responds, the last member list
 //! remains.
 
 use banyan_proto::v1::{DirectoryState, GroupStatus, NodeInfo, NodeStatus};
@@ -9,27 +9,27 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Answers and failures of all members.
+/// Responses and failures of all members.
 pub(super) struct ClusterAnswers {
     /// Addresses given by the operator.
     given: Vec<String>,
     lines: BTreeMap<String, AddressOutcome>,
-    /// Answers by the number of the member.
+    /// Responses by member ID.
     voices: BTreeMap<u64, MemberAnswers>,
     directory: Option<DirectoryState>,
-    /// Addresses at which each node answered its last question.
+    /// Addresses at which each node responded to its last request.
     reached: BTreeMap<u64, BTreeSet<String>>,
 }
 
-/// Outcome of the last question to an address.
+/// Outcome of the last request to an address.
 #[derive(Default)]
 struct AddressOutcome {
-    /// Number of the node that answered last. An address that is forwarded can differ from the member's own.
+    /// ID of the node that responded last. A port-forwarded address can differ from the member's own.
     node: Option<u64>,
     failed: Option<String>,
 }
 
-/// The last two answers of a member, from which rates are computed.
+/// A member's last two responses, from which rates are computed.
 pub(super) struct MemberAnswers {
     last: (Instant, NodeStatus),
     before: Option<(Instant, NodeStatus)>,
@@ -46,12 +46,13 @@ impl ClusterAnswers {
         }
     }
 
-    /// Returns the addresses to ask next: the given ones, and every member that none of them reaches.
+    /// Returns the addresses to poll next: those from the command line, and those of all members that they do not
+    /// reach.
     pub(super) fn to_ask(&self) -> BTreeSet<String> {
         self.addresses().cloned().collect()
     }
 
-    /// Returns those of them that were never asked: a member's answer may name new ones.
+    /// Returns the addresses that were never polled; a response may name new members.
     pub(super) fn new_ones(&self) -> BTreeSet<String> {
         self.addresses().filter(|address| !self.lines.contains_key(*address)).cloned().collect()
     }
@@ -64,7 +65,7 @@ impl ClusterAnswers {
         self.given.iter().chain(members.map(|member| &member.address))
     }
 
-    /// Records that an address did not answer.
+    /// Records a failed request to an address.
     pub(super) fn failed(&mut self, address: String, why: String) {
         self.forget_reached(&address);
         self.lines.entry(address).or_default().failed = Some(why);
@@ -77,15 +78,15 @@ impl ClusterAnswers {
         }
     }
 
-    /// Records the answer from an address.
+    /// Records the response from an address.
     pub(super) fn answered(&mut self, address: String, at: Instant, mut status: NodeStatus) {
         let node = status.node.as_ref().map_or(0, |node| node.node);
         self.forget_reached(&address);
         self.reached.entry(node).or_default().insert(address.clone());
         self.lines.insert(address, AddressOutcome { node: Some(node), failed: None });
-        // `of` searches them.
+        // `of` uses binary search.
         status.groups.sort_by_key(|group| group.group);
-        // One copy of the directory is enough: the newest, or that of another cluster at the same addresses.
+        // Keep one copy of the cluster metadata: the newest, or that of another cluster at the same addresses.
         let previous = self.directory.as_ref().map(|known| (known.cluster, known.epoch));
         if let Some(directory) = status.directory.take()
             && previous
@@ -106,31 +107,31 @@ impl ClusterAnswers {
         self.directory.as_ref().map(|directory| directory.members.as_slice()).unwrap_or_default()
     }
 
-    /// Returns a member's answers, if it answers.
+    /// Returns a member's responses, if the member is responsive.
     pub(super) fn voice(&self, node: u64) -> Option<&MemberAnswers> {
         self.reached.get(&node).filter(|addresses| !addresses.is_empty()).and(self.voices.get(&node))
     }
 
-    /// Returns the answers of every member that answers.
+    /// Returns the responses of all responsive members.
     pub(super) fn voices(&self) -> impl Iterator<Item = &MemberAnswers> {
-        // A node that left the cluster is not asked again, and its last answer is not shown.
+        // A node that left the cluster is not polled again, and its last response is not shown.
         let members: BTreeSet<u64> = self.members().iter().map(|member| member.node).collect();
         let is_member = move |node: &&u64| self.directory.is_none() || members.contains(node);
         self.voices.keys().filter(is_member).filter_map(|node| self.voice(*node))
     }
 
-    /// Returns the reason why a member does not answer; `None` if it does, or was not asked yet.
+    /// Returns why a member is unresponsive; `None` if it responds or has not been polled yet.
     pub(super) fn failure(&self, member: &NodeInfo) -> Option<&str> {
         let line = self.lines.get(&member.address).filter(|_| self.voice(member.node).is_none())?;
         line.failed.as_deref()
     }
 
-    /// Returns the time since a member's last answer; `None` if it never answered.
+    /// Returns the time since a member's last response; `None` if it never responded.
     pub(super) fn silence(&self, node: u64, now: Instant) -> Option<Duration> {
         self.voices.get(&node).map(|voice| now.saturating_duration_since(voice.last.0))
     }
 
-    /// Returns the reasons why the last questions failed.
+    /// Returns the errors of the last requests that failed.
     pub(super) fn failures(&self) -> impl Iterator<Item = &str> {
         self.lines.values().filter_map(|line| line.failed.as_deref())
     }
@@ -141,7 +142,7 @@ impl MemberAnswers {
         &self.last.1
     }
 
-    /// Returns the growth of a count per second; `None` if the count restarted, or there is only one answer.
+    /// Returns a counter's increase per second; `None` if the counter was reset or there is only one response.
     pub(super) fn rate(&self, count: impl Fn(&NodeStatus) -> Option<u64>) -> Option<f64> {
         let (began, before) = self.before.as_ref()?;
         let (at, last) = &self.last;
@@ -150,7 +151,7 @@ impl MemberAnswers {
         (seconds > 0.0).then(|| growth as f64 / seconds)
     }
 
-    /// Returns the mean time in microseconds of the operations that finished between the last two answers.
+    /// Returns the mean duration in microseconds of the operations that finished between the last two responses.
     pub(super) fn mean_us(
         &self,
         took_us: impl Fn(&NodeStatus) -> Option<u64>,
@@ -161,7 +162,7 @@ impl MemberAnswers {
     }
 }
 
-/// Returns a function that reads a figure of one group.
+/// Returns a function that reads one metric of a group.
 pub(super) fn of(group: u64, figure: fn(&GroupStatus) -> u64) -> impl Fn(&NodeStatus) -> Option<u64> {
     move |status| {
         let at = status.groups.binary_search_by_key(&group, |one| one.group).ok()?;

@@ -1,5 +1,5 @@
-//! Draws a snapshot with the operator's choices. Every colour repeats what a word or mark says, and all are readable on
-//! light and dark backgrounds.
+//! Draws a snapshot according to the view state. Color only repeats what a word or marker shows, and all colors are
+//! readable on light and dark backgrounds.
 
 use super::{
     snapshot::{Snapshot, View},
@@ -12,33 +12,33 @@ use ratatui_core::{
     text::{Line, Text},
 };
 
-/// Number of lines above the rows: title, totals, troubles, views, header.
+/// Number of lines above the rows: title, totals, problems, views, header.
 const ABOVE: usize = 5;
-/// Number of lines below the rows: details and keys.
+/// Number of lines below the rows: details and key bindings.
 const BELOW: usize = 3;
-/// Width of the marks before a row: `>` selected, `!` trouble.
+/// Width of the markers before a row: `>` selected, `!` needs attention.
 const MARKS: usize = 2;
 
 const KEYS: &str = "1-4 view  up/down select  s sort  / find  p pause  ? help  q quit";
 const HELP: &[&str] = &[
     "1 2 3 4   Tab  left  right         nodes, shards, moves, deliveries",
-    "up  down  PgUp  PgDn  Home  End    select a row; what else is known of it stands below",
-    "Enter                              on a node: the shards that it has",
-    "s  r                               sort by the next column; the other way round",
-    "/                                  show only rows with a text; Esc shows all again",
-    "p                                  pause: nobody is asked, and nothing changes",
-    "+  -                               look more often, more seldom",
-    "Ctrl-L                             draw the screen anew",
+    "up  down  PgUp  PgDn  Home  End    select a row and show its details below",
+    "Enter                              show the shards of the selected node",
+    "s  r                               sort by the next column; reverse the order",
+    "/                                  filter rows by text; Esc clears the filter",
+    "p                                  pause or resume polling",
+    "+  -                               poll more often, less often",
+    "Ctrl-L                             redraw the screen",
     "q  Ctrl-C                          quit",
     "",
     "!          needs attention",
-    "ENTRIES/S  of the log, by the leader; rates and means are of the last two looks",
-    "WRITE MS   from a write's arrival at its leader to its answer",
-    "SYNC MS    for a write of the log to be on disk",
-    "LAG        entries that are committed and not applied by a replica",
-    "QUEUE      writes that wait for a majority",
-    "CPU        of one core",
-    "unseen     others follow this leader, but it does not answer from here",
+    "ENTRIES/S  log entries applied by the leader; rates and means span two polls",
+    "WRITE MS   mean time from a write's arrival at the leader to its response",
+    "SYNC MS    mean time to sync a log write to disk",
+    "LAG        committed entries that a replica has not applied",
+    "QUEUE      writes waiting for a quorum",
+    "CPU        percentage of one core",
+    "unseen     other members follow this leader, but it is unreachable from here",
 ];
 
 /// Draws the whole screen.
@@ -53,26 +53,26 @@ pub(super) fn frame(frame: &mut Frame<'_>, snapshot: &Snapshot, state: &State) {
     } else {
         lines.extend(rows(snapshot, state, width, room))
     }
-    // On a low screen the table is cut, not the keys.
+    // On a short screen, truncate the table and keep the key bindings.
     lines.truncate(height.saturating_sub(1));
     lines.resize(height.saturating_sub(1), Line::default());
     lines.push(match (state.is_typing, state.search.is_empty()) {
         (true, _) => Line::styled(format!("find: {}_", state.search), Modifier::BOLD),
-        (false, false) => Line::raw(format!("only \"{}\", Esc: all  {KEYS}", state.search)),
+        (false, false) => Line::raw(format!("filter \"{}\", Esc: clear  {KEYS}", state.search)),
         (false, true) => Line::raw(KEYS),
     });
     frame.render_widget(Text::from(lines), area);
 }
 
-/// Returns the troubles and all tables as text, each with at most `rows_max` rows. A longer table begins with those that
-/// need attention.
+/// Returns the problems and all tables as text, each with at most `rows_max` rows. A longer table starts with the rows
+/// that need attention.
 pub(super) fn text(snapshot: &Snapshot, rows_max: usize) -> String {
     let mut text = format!("{}\n{}\n", snapshot.title, snapshot.totals);
     for trouble in snapshot.troubles.iter().take(rows_max) {
         text.push_str(&format!("! {trouble}\n"));
     }
     if snapshot.troubles.len() > rows_max {
-        text.push_str(&format!("! ... {} more: --all lists them\n", snapshot.troubles.len() - rows_max));
+        text.push_str(&format!("! ... {} more; --all lists them\n", snapshot.troubles.len() - rows_max));
     }
     for view in View::ALL {
         let table = snapshot.table(view);
@@ -90,7 +90,7 @@ pub(super) fn text(snapshot: &Snapshot, rows_max: usize) -> String {
         if !rest.is_empty() {
             let troubled = rest.iter().filter(|row| row.is_trouble).count();
             text.push_str(&format!(
-                "... {} more, {troubled} of them not as they should be: --all lists them\n",
+                "... {} more, {troubled} of which need attention; --all lists them\n",
                 rest.len()
             ));
         }
@@ -118,7 +118,7 @@ fn above(snapshot: &Snapshot, state: &State, width: usize) -> Vec<Line<'static>>
     let sorted = match (order.column, order.is_reversed) {
         (0, false) => String::new(),
         (column, false) => format!("  by {}", columns[column].name),
-        (column, true) => format!("  by {}, turned round", columns[column].name),
+        (column, true) => format!("  by {}, reversed", columns[column].name),
     };
     vec![
         Line::styled(format!("banyan top  {}  {every}", snapshot.title), Modifier::BOLD),
@@ -144,7 +144,7 @@ fn rows(snapshot: &Snapshot, state: &State, width: usize, room: usize) -> Vec<Li
         Line::styled(format!("{}{text}", marks.iter().collect::<String>()), style)
     }));
     if rows.is_empty() {
-        lines.push(Line::raw("  nothing"));
+        lines.push(Line::raw("  no rows"));
     }
     lines.resize(room + 1, Line::default());
     let details = rows.get(selected).map(|row| row.details.as_slice()).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! The terminal in full-screen mode; it is restored when the view ends for any reason.
+//! The terminal in full-screen mode, which is restored when the view closes for any reason.
 
 use ratatui_core::terminal::{Frame, Terminal};
 use ratatui_termion::{
@@ -33,7 +33,7 @@ impl Screen {
         let raw_mode = RawMode(Arc::new(io::stdout().into_raw_mode()?));
         let raw = raw_mode.0.clone();
         let before = panic::take_hook();
-        // A panic's message would vanish with the full screen.
+        // Restore the terminal first, or the panic message would vanish with the alternate screen.
         panic::set_hook(Box::new(move |panic| {
             give_back(&raw);
             before(panic);
@@ -46,7 +46,7 @@ impl Screen {
         self.terminal.draw(draw).map(drop)
     }
 
-    /// Clears the screen, so that all of it is drawn again.
+    /// Clears the screen to force a full redraw.
     pub(super) fn clear(&mut self) -> io::Result<()> {
         let size = self.terminal.size()?;
         self.terminal.resize(size.into())
@@ -61,12 +61,12 @@ impl Drop for RawMode {
 
 fn give_back(raw: &RawTerminal<Stdout>) {
     let mut stdout = io::stdout();
-    // Errors are ignored: a terminal that cannot be written is gone.
+    // Ignore errors: a terminal that is not writable has been closed.
     let _ = write!(stdout, "{ToMainScreen}{Show}").and_then(|()| stdout.flush());
     let _ = raw.suspend_raw_mode();
 }
 
-/// Returns the typed keys, read by a thread that runs until the process ends.
+/// Returns the key presses, read by a thread that runs until the process exits.
 pub(super) fn keys() -> io::Result<mpsc::Receiver<Key>> {
     let (tty, (sender, keys)) = (get_tty()?, mpsc::channel(16));
     thread::spawn(move || tty.keys().map_while(Result::ok).try_for_each(|key| sender.blocking_send(key)));

@@ -1,4 +1,4 @@
-//! State of a cluster at one moment: a few lines, and a table for each view.
+//! The cluster's state at one moment: a few summary lines, and a table for each view.
 
 mod deliveries;
 mod moves;
@@ -19,14 +19,14 @@ use std::{
     time::Instant,
 };
 
-/// Limit of names in a trouble line; more are counted.
+/// Maximum number of names in a problem line; more are only counted.
 const NAMED_MAX: usize = 3;
 
 pub(super) struct Snapshot {
     /// Name of the cluster, and the time.
     pub(super) title: String,
     pub(super) totals: String,
-    /// Problems that need attention, the worst first.
+    /// Problems that need attention, most severe first.
     pub(super) troubles: Vec<String>,
     /// Tables in the order of [`View`].
     pub(super) tables: [Table; 4],
@@ -55,22 +55,22 @@ impl View {
     }
 }
 
-/// Data from which the tables are made.
+/// The data from which the tables are built.
 struct SnapshotSource<'a> {
     answers: &'a ClusterAnswers,
     now: Instant,
     cluster: Cluster,
-    /// Answers of the members that answer.
+    /// Responses of the responsive members.
     statuses: Vec<NodeStatus>,
     names: BTreeMap<u64, String>,
-    /// The leader of each group, as it reports itself in the newest term.
+    /// The leader of each group: the replica that reports leadership in the highest term.
     leaders: HashMap<u64, (&'a MemberAnswers, &'a GroupStatus)>,
     /// The replica of each group with the newest term.
     newest: HashMap<u64, &'a GroupStatus>,
 }
 
 impl Snapshot {
-    /// Makes a snapshot; `now` and `clock` are the same moment.
+    /// Builds a snapshot; `now` and `clock` are the same moment.
     pub(super) fn of(answers: &ClusterAnswers, now: Instant, clock: Timestamp) -> Snapshot {
         let statuses: Vec<NodeStatus> = answers.voices().map(|voice| voice.status().clone()).collect();
         let cluster = Cluster::of(answers.directory().cloned(), &statuses);
@@ -103,7 +103,7 @@ impl Snapshot {
         }
     }
 
-    /// Returns the snapshot for programs; columns that are sorted by number are numbers.
+    /// Returns the snapshot as JSON; numeric columns become JSON numbers.
     pub(super) fn json(&self) -> serde_json::Value {
         let tables = View::ALL.map(|view| (view.name().to_owned(), self.table(view).json()));
         let rest = [("troubles".to_owned(), self.troubles.clone().into())];
@@ -116,12 +116,12 @@ impl Snapshot {
 }
 
 impl SnapshotSource<'_> {
-    /// Returns the leader of a group that reports itself as such.
+    /// Returns the replica that reports itself as the group's leader.
     fn leader(&self, group: u64) -> Option<(&MemberAnswers, &GroupStatus)> {
         self.leaders.get(&group).copied()
     }
 
-    /// Returns the leader that a group's replicas name, when the leader itself does not answer.
+    /// Returns the leader that the group's replicas name, for when the leader itself does not respond.
     fn unseen_leader(&self, group: u64) -> Option<u64> {
         self.newest.get(&group).map(|replica| replica.leader).filter(|leader| *leader != 0)
     }
@@ -140,7 +140,7 @@ impl SnapshotSource<'_> {
 
     fn totals(&self) -> String {
         if self.cluster.cluster.is_none() {
-            return format!("asks {}", self.answers.to_ask().into_iter().collect::<Vec<_>>().join(", "));
+            return format!("polling {}", self.answers.to_ask().into_iter().collect::<Vec<_>>().join(", "));
         }
         let Cluster { members, groups, .. } = &self.cluster;
         let leaders = || groups.iter().filter_map(|group| Some((group.group, self.leader(group.group)?)));
@@ -155,7 +155,7 @@ impl SnapshotSource<'_> {
         let write_ms =
             writes.filter(|writes| *writes > 0.0).zip(took_us).map(|(writes, us)| us / writes / 1_000.0);
         format!(
-            "{} nodes  {} groups, {} asleep  {} entries/s  {} ms a write  {} in queue",
+            "{} nodes  {} groups, {} asleep  {} entries/s  {} ms/write  {} queued",
             members.len(),
             groups.len(),
             leaders().filter(|(_, (_, led))| led.asleep).count(),
@@ -169,18 +169,18 @@ impl SnapshotSource<'_> {
         if self.cluster.cluster.is_none() {
             let failures = self.answers.failures().map(str::to_owned);
             let unfounded = self.statuses.iter().filter_map(|node| node.node.as_ref());
-            let unfounded = unfounded.map(|node| format!("{} has not heard of a cluster yet", node.address));
+            let unfounded = unfounded.map(|node| format!("{} has not joined a cluster yet", node.address));
             return failures.chain(unfounded).collect();
         }
         if self.statuses.is_empty() {
-            return vec!["nobody answers: what is shown is what was known last".to_owned()];
+            return vec!["no member responds; showing the last known state".to_owned()];
         }
         let leaderless = self.cluster.groups.iter().filter(|group| self.is_leaderless(group));
         let leaderless: Vec<String> = leaderless.map(|group| shards::name(group.group)).collect();
         let silent = self.answers.members().iter().filter(|member| self.answers.failure(member).is_some());
         let silent = silent.map(|member| match self.answers.silence(member.node, self.now) {
-            Some(silence) => format!("{} is silent for {}", self.name(member.node), span(silence)),
-            None => format!("{} does not answer", self.name(member.node)),
+            Some(silence) => format!("{} has not responded for {}", self.name(member.node), span(silence)),
+            None => format!("{} does not respond", self.name(member.node)),
         });
         let not_ready = self.statuses.iter().filter_map(|status| {
             let why = status.process.as_ref().map(|process| process.not_ready.as_str())?;
@@ -196,8 +196,8 @@ impl SnapshotSource<'_> {
     }
 }
 
-/// Returns short names for the members: their addresses without port and domain where these are the same for all, and
-/// with the first digits of the member number where a lost member has the same address.
+/// Returns short member names: the address without the port and domain if all members share them, plus the first digits
+/// of the member ID if a lost member has the same address.
 fn names(members: &[NodeInfo]) -> BTreeMap<u64, String> {
     fn split(member: &NodeInfo) -> (&str, &str) {
         let address = &member.address;
@@ -223,7 +223,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_all_addresses_have_in_common_is_not_shown() {
+    fn a_suffix_common_to_all_addresses_is_omitted() {
         for (addresses, expected) in [
             ("n-0.peers:7000 n-1.peers:7000", "n-0 n-1"),
             ("n-0.peers:7000 n-1.peers:7001", "n-0.peers:7000 n-1.peers:7001"),

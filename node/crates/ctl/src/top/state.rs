@@ -1,4 +1,4 @@
-//! The operator's choices, and the effect of each key on them.
+//! The view state, and the effect of each key on it.
 
 use super::{
     snapshot::{Snapshot, View},
@@ -7,9 +7,9 @@ use super::{
 use ratatui_termion::termion::event::Key;
 use std::{mem, time::Duration};
 
-/// Number of rows that a page key moves.
+/// Number of rows that PgUp and PgDn move.
 const PAGE: usize = 10;
-/// Limits for the interval between two polls.
+/// Bounds of the polling interval.
 pub(super) const EVERY_MIN: Duration = Duration::from_millis(250);
 pub(super) const EVERY_MAX: Duration = Duration::from_secs(60);
 
@@ -35,11 +35,11 @@ struct ViewSelection {
     order: Order,
 }
 
-/// Action after a key.
+/// The action to take after a key press.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum KeyEffect {
     Go,
-    /// Draw the whole screen again, over whatever other programs wrote on it.
+    /// Redraw the whole screen, overwriting any output from other processes.
     Redraw,
     Quit,
 }
@@ -61,7 +61,7 @@ impl State {
         (rows, at)
     }
 
-    /// Carries out a key.
+    /// Handles a key press.
     pub(super) fn press(&mut self, key: Key, snapshot: &Snapshot) -> KeyEffect {
         match key {
             Key::Ctrl('c') => return KeyEffect::Quit,

@@ -6,9 +6,9 @@ use std::{cmp::Ordering, time::Duration};
 const GAP: usize = 2;
 /// Length of a full bar.
 const BAR: usize = 10;
-/// Limit of a text's length; a longer one is cut.
+/// Maximum length of a text cell; longer text is truncated.
 const TEXT_MAX: usize = 32;
-/// Rows that a terminal of 24 lines shows. In a longer table those that need attention come first.
+/// Number of rows that fit a 24-line terminal. In a longer table, rows that need attention come first.
 const SHORT: usize = 16;
 
 /// A table; its first column names the row.
@@ -20,7 +20,7 @@ pub(super) struct Table {
 
 pub(super) struct Column {
     pub(super) name: &'static str,
-    /// Order in which columns are dropped where there is no room, the highest first; 0 is never dropped.
+    /// Order in which columns are dropped if they do not fit, highest first; 0 is never dropped.
     pub(super) rank: u8,
 }
 
@@ -29,22 +29,22 @@ pub(super) const fn column(name: &'static str, rank: u8) -> Column {
 }
 
 pub(super) struct Row {
-    /// Identifies the row while its figures change.
+    /// Identifies the row while its values change.
     pub(super) key: String,
     pub(super) cells: Vec<Cell>,
-    /// The row needs attention; a word in it says so, too.
+    /// Whether the row needs attention; a word in the row also indicates this.
     pub(super) is_trouble: bool,
-    /// Further lines, shown for the selected row.
+    /// Additional lines, shown for the selected row.
     pub(super) details: Vec<String>,
 }
 
-/// A text, and the number by which it is sorted.
+/// A cell's text, and the number by which it is sorted.
 pub(super) struct Cell {
     pub(super) text: String,
     value: Option<f64>,
 }
 
-/// Sort order: texts from A to Z, numbers from the largest, or reversed. Rows are sorted by the first column already.
+/// Sort order: text ascending and numbers descending, or the reverse. Rows are already sorted by the first column.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Order {
     pub(super) column: usize,
@@ -71,7 +71,7 @@ pub(super) fn figure(value: Option<f64>) -> Cell {
     number(value, |value| short(value, 1_000.0, &["", "k", "M", "G"]))
 }
 
-/// Returns a cell with a number of octets, in units of 1024.
+/// Returns a cell with a byte count, in units of 1024.
 pub(super) fn bytes(bytes: Option<u64>) -> Cell {
     number(bytes.map(|bytes| bytes as f64), short_bytes)
 }
@@ -84,7 +84,7 @@ pub(super) fn percent(share: Option<f64>) -> Cell {
     number(share, |share| format!("{:.0}%", share * 100.0))
 }
 
-/// Returns a cell with a bar for the part that is done.
+/// Returns a cell with a progress bar.
 pub(super) fn progress(done: Option<f64>) -> Cell {
     number(done, |done| {
         let full = "#".repeat((done * BAR as f64) as usize);
@@ -118,7 +118,7 @@ fn short(mut value: f64, step: f64, units: &[&str]) -> String {
 }
 
 impl Table {
-    /// Returns the rows that contain a text, sorted.
+    /// Returns the rows that contain `text`, sorted.
     pub(super) fn arranged(&self, text: &str, order: Order) -> Vec<&Row> {
         let text = text.to_lowercase();
         let has = |row: &&Row| {
@@ -137,7 +137,7 @@ impl Table {
         rows
     }
 
-    /// Returns an object for each row, with the names of the columns; unknown values are null.
+    /// Returns one object per row, keyed by column name; unknown values are null.
     pub(super) fn json(&self) -> serde_json::Value {
         let name =
             |column: &Column| column.name.to_lowercase().replace("/s", "_per_second").replace(' ', "_");
@@ -192,7 +192,7 @@ impl Cell {
     }
 }
 
-/// Cuts a text to a length; `~` stands for the rest.
+/// Truncates text to `max` characters, and marks the truncation with `~`.
 pub(super) fn cut(text: &str, max: usize) -> String {
     match text.char_indices().nth(max) {
         None => text.to_owned(),
@@ -205,7 +205,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn figures_are_short() {
+    fn numbers_are_abbreviated() {
         let shown = |value| figure(Some(value)).text;
         let seen = [0.0, 0.04, 3.21, 9.96, 12.7, 999.4, 1_234.0, 45_600.0, 2_000_000.0].map(shown);
         assert_eq!(seen, ["0", "0.0", "3.2", "10", "13", "999", "1.2k", "46k", "2M"]);
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn the_least_needed_column_goes_first() {
+    fn the_least_important_column_is_dropped_first() {
         const COLUMNS: &[Column] = &[column("NAME", 0), column("ZONE", 2), column("LEADS", 1)];
         let row = |name: &str, leads| Row {
             key: name.to_owned(),

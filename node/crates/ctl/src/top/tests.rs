@@ -1,4 +1,4 @@
-//! Whole screens against the text files in `golden/`, and the effect of keys.
+//! Compares whole screens with the files in `golden/`, and tests the effect of keys.
 
 #![allow(clippy::unwrap_used)]
 
@@ -64,8 +64,8 @@ fn directory() -> DirectoryState {
     }
 }
 
-/// Answer of a member after this many seconds. The first leads the directory, shard 1 and the keys, the second shard 2,
-/// the third shard 3.
+/// Returns a member's status after `seconds`. The first member leads the metadata group, shard 1 and the key group; the
+/// second leads shard 2, and the third shard 3.
 fn said(node: u64, seconds: u64) -> NodeStatus {
     let leaders = [(0, 1), (1, 1), (2, 2), (3, 3), (KEYS, 1)];
     let groups = leaders.into_iter().map(|(group, leader)| {
@@ -117,13 +117,13 @@ fn said(node: u64, seconds: u64) -> NodeStatus {
     }
 }
 
-/// Two polls, two seconds apart; then the members in `silent` do not answer for ten seconds.
+/// Two polls, two seconds apart; then the members in `silent` do not respond for ten seconds.
 fn seen(silent: &[u64]) -> Snapshot {
     let mut heard = ClusterAnswers::new(vec!["localhost:7001".to_owned()]);
     let begun = Instant::now();
     for seconds in [10, 12] {
         heard.answered("localhost:7001".to_owned(), begun + Duration::from_secs(seconds), said(1, seconds));
-        assert_eq!(heard.to_ask().len(), 4, "the first member is asked where it was found, and only there");
+        assert_eq!(heard.to_ask().len(), 4, "the first member is polled only at the given address");
         for member in directory().members.iter().skip(1) {
             let at = begun + Duration::from_secs(seconds);
             heard.answered(member.address.clone(), at, said(member.node, seconds));
@@ -193,14 +193,14 @@ fn each_view_fits_an_old_terminal_and_uses_a_wide_one() {
 }
 
 #[test]
-fn members_that_fall_silent_are_named_and_the_rest_is_still_there() {
+fn unresponsive_members_are_named_and_the_rest_is_still_shown() {
     check("silent.txt", drawn(&seen(&[3]), "down down", SMALL));
     check("silent_shards.txt", drawn(&seen(&[3]), "2", SMALL));
     check("alone.txt", drawn(&seen(&[1, 2, 3, 4]), "", SMALL));
 }
 
 #[test]
-fn without_a_terminal_it_is_all_printed() {
+fn without_a_terminal_all_tables_are_printed() {
     let seen = seen(&[3]);
     check("once.txt", frame::text(&seen, 100));
     let json = seen.json();
@@ -210,16 +210,16 @@ fn without_a_terminal_it_is_all_printed() {
 }
 
 #[test]
-fn who_knows_no_cluster_says_whom_it_asks_and_what_they_say() {
+fn without_a_cluster_the_polled_addresses_and_their_errors_are_shown() {
     let mut heard = ClusterAnswers::new(vec!["n1:7000".to_owned(), "n2:7000".to_owned()]);
     heard.failed("n1:7000".to_owned(), "n1:7000 is not reachable".to_owned());
     let seen = Snapshot::of(&heard, Instant::now(), Timestamp(0));
-    assert_eq!(seen.totals, "asks n1:7000, n2:7000");
+    assert_eq!(seen.totals, "polling n1:7000, n2:7000");
     assert_eq!(seen.troubles, ["n1:7000 is not reachable"]);
 }
 
 #[test]
-fn a_group_that_nobody_leads_is_the_worst() {
+fn leaderless_groups_are_the_most_severe_problem() {
     let mut heard = ClusterAnswers::new(vec!["n1:7000".to_owned()]);
     let mut status = said(2, 10);
     for group in &mut status.groups {
@@ -232,9 +232,9 @@ fn a_group_that_nobody_leads_is_the_worst() {
     assert!(states.eq([("leaderless", true); 5]));
 }
 
-/// Would take hours if each shard were looked for at each node.
+/// The test would take hours if every node were searched for every shard.
 #[test]
-fn a_large_cluster_begins_with_what_needs_attention() {
+fn a_large_cluster_shows_the_rows_that_need_attention_first() {
     const NODES: u64 = 1_000;
     const SHARDS: u64 = 30_000;
     const LEADERLESS: u64 = 29_123;
@@ -276,12 +276,12 @@ fn a_large_cluster_begins_with_what_needs_attention() {
     let after = |header: &str| text.lines().skip_while(|line| !line.starts_with(header)).collect::<Vec<_>>();
     assert!(after("NODE")[1].starts_with("node-987 "), "{text}");
     assert!(after("GROUP")[1].starts_with("shard 29123 "), "{text}");
-    assert_eq!(after("GROUP")[101], "... 29902 more, 0 of them not as they should be: --all lists them");
+    assert_eq!(after("GROUP")[101], "... 29902 more, 0 of which need attention; --all lists them");
     assert!(text.lines().count() < 320, "{text}");
 }
 
 #[test]
-fn a_low_screen_keeps_the_keys() {
+fn a_short_screen_still_shows_the_key_bindings() {
     let drawn = drawn(&seen(&[]), "", (60, 6));
     assert_eq!(drawn.lines().count(), 6);
     assert!(drawn.lines().last().unwrap().starts_with("1-4 view"), "{drawn}");

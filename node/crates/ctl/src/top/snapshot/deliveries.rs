@@ -1,10 +1,10 @@
-//! Deliveries of each member: notifications, announcements and deferred requests.
+//! Deliveries per member: notifications, announcements and asynchronous requests.
 
 use super::SnapshotSource;
 use crate::top::table::{Column, Row, Table, column, count, figure, text};
 use banyan_proto::v1::{NodeInfo, NodeStatus};
 
-/// Columns; results have the same names as in the metric.
+/// The columns; results are named as in the metric.
 const COLUMNS: &[Column] = &[
     column("NODE", 0),
     column("EDGES", 2),
@@ -53,7 +53,7 @@ fn row(look: &SnapshotSource<'_>, member: &NodeInfo) -> Row {
         is_trouble: deliveries.is_some_and(|deliveries| deliveries.edges == 0),
         details: vec![match deliveries {
             Some(deliveries) if deliveries.edges == 0 => {
-                "no edge takes deliveries: notifications wait".to_owned()
+                "no edge accepts deliveries; notifications are queued".to_owned()
             }
             _ => String::new(),
         }],

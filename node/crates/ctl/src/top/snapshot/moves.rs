@@ -1,4 +1,4 @@
-//! Moves under way: replicas to other members, and slots to new shards.
+//! Moves in progress: replicas to other members, and slots to new shards.
 
 use super::{MemberAnswers, SnapshotSource, of, shards::name};
 use crate::top::table::{Column, Row, Table, column, progress, short_bytes, text};
@@ -13,7 +13,7 @@ pub(super) fn table(look: &SnapshotSource<'_>) -> Table {
     Table { columns: COLUMNS, rows: shards.flat_map(|shard| rows(look, shard)).collect() }
 }
 
-/// Returns the moves of a shard, one for each member concerned.
+/// Returns a shard's moves, one per affected member.
 fn rows(look: &SnapshotSource<'_>, shard: &ShardInfo) -> Vec<Row> {
     let leader = look.leader(shard.shard);
     let going: Vec<u64> = shard.leaving.iter().chain(&shard.former).copied().collect();
@@ -22,22 +22,22 @@ fn rows(look: &SnapshotSource<'_>, shard: &ShardInfo) -> Vec<Row> {
     let coming: Vec<u64> = shard.replicas.iter().copied().filter(|node| !votes(node)).collect();
     let step = |step: &str| vec![row(shard, &from, "-", (None, step.to_owned()))];
     if let Some(split) = &shard.split {
-        return vec![row(shard, "-", &name(split.child), (None, "makes ready to be split".to_owned()))];
+        return vec![row(shard, "-", &name(split.child), (None, "preparing to split".to_owned()))];
     }
     match leader {
-        None if shard.moving => step("waits for a leader"),
+        None if shard.moving => step("waiting for a leader"),
         Some((voice, led)) if shard.moving && !coming.is_empty() => {
             let arrives = |node: &u64| row(shard, &from, &look.name(*node), arrival(look, voice, led, *node));
             coming.iter().map(arrives).collect()
         }
-        _ if !shard.leaving.is_empty() => step("lets go of the old replica"),
-        _ if !shard.former.is_empty() => step("removes what it had"),
-        _ if shard.moving => step("changes its voters"),
+        _ if !shard.leaving.is_empty() => step("releasing the old replica"),
+        _ if !shard.former.is_empty() => step("deleting the old data"),
+        _ if shard.moving => step("changing voters"),
         _ => Vec::new(),
     }
 }
 
-/// Returns how much of a new replica has arrived, and its state.
+/// Returns the progress of a new replica, and its state.
 fn arrival(
     look: &SnapshotSource<'_>,
     voice: &MemberAnswers,
@@ -45,7 +45,7 @@ fn arrival(
     node: u64,
 ) -> (Option<f64>, String) {
     if !led.learners.contains(&node) {
-        return (None, "has not begun".to_owned());
+        return (None, "not started".to_owned());
     }
     if led.copy_bytes > 0 {
         let arrived = led.copy_arrived_bytes as f64;
@@ -61,7 +61,7 @@ fn arrival(
             let all = led.committed_index.max(applied);
             (Some(applied as f64 / all as f64), format!("{} entries behind", all - applied))
         }
-        _ => (None, "waits for its copy".to_owned()),
+        _ => (None, "waiting for the snapshot".to_owned()),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Members: state and load of each.
+//! The state and load of each member.
 
 use super::{SnapshotSource, of};
 use crate::{
@@ -99,7 +99,7 @@ fn row(look: &SnapshotSource<'_>, info: &NodeInfo, member: &Member, lag: Option<
     }
 }
 
-/// Returns the state of a member, and the reason if it is not well.
+/// Returns a member's state, and the reason if it is unhealthy.
 fn condition(
     look: &SnapshotSource<'_>,
     info: &NodeInfo,

@@ -25,7 +25,7 @@ pub(super) fn table(look: &SnapshotSource<'_>) -> Table {
     Table { columns: COLUMNS, rows: look.cluster.groups.iter().map(|group| row(look, group)).collect() }
 }
 
-/// Returns the name of a group; shorter than elsewhere, since there is only one keys' group.
+/// Returns a group's name, shorter than elsewhere because there is only one key group.
 pub(super) fn name(group: u64) -> String {
     if group == KEYS { "keys".to_owned() } else { named(group) }
 }
