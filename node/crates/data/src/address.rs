@@ -1,4 +1,4 @@
-//! Addresses of resources as they are typed.
+//! Resource addresses as the user types them.
 
 use banyan_model::Path;
 use std::fmt;
@@ -6,10 +6,10 @@ use std::fmt;
 /// Collections whose members are containers.
 const OF_CONTAINERS: [&str; 4] =
     ["containers", "subcontainers", "locationContainers", "locationSubcontainers"];
-/// Beginning of a topic that names its application wherever it is used, as over MQTT.
+/// Topic prefix that names the application explicitly, as in MQTT.
 const APPLICATIONS: &str = "$apps/";
 
-/// Address of a resource: `meter/power`, or a path that begins with `/`.
+/// Address of a resource: `meter/power`, or a path that starts with `/`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Address {
     typed: String,
@@ -18,27 +18,27 @@ pub(crate) struct Address {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Kind {
-    /// An application, and containers of it that are in each other.
+    /// An application, followed by its nested containers.
     Topic(Vec<String>),
-    /// The path from the edge's origin, and the query behind it.
+    /// The path relative to the edge's origin, and the query string.
     Path { path: Path, query: String },
 }
 
 impl Address {
-    /// Reads what was typed.
+    /// Parses a command-line argument.
     pub(crate) fn parse(typed: &str) -> Result<Address, &'static str> {
         let kind = if typed.starts_with('/') {
             let (path, query) = typed.split_once('?').unwrap_or((typed, ""));
-            let path = Path::parse(path.trim_end_matches('/')).ok_or("must not have empty parts")?;
+            let path = Path::parse(path.trim_end_matches('/')).ok_or("must be a valid path without empty segments")?;
             Kind::Path { path, query: query.replace(' ', "%20") }
         } else {
             let topic = typed.strip_prefix(APPLICATIONS).unwrap_or(typed);
             let names: Vec<String> = topic.trim_end_matches('/').split('/').map(str::to_owned).collect();
             if names.iter().any(String::is_empty) {
-                return Err("must be an application and its container, as meter/power, or begin with /");
+                return Err("must be an application and container, such as meter/power, or a path that starts with /");
             }
             if names.iter().any(|name| matches!(name.as_str(), "+" | "#")) {
-                return Err("must name one resource: + and # are for MQTT");
+                return Err("must name a single resource; the MQTT wildcards + and # are not supported");
             }
             Kind::Topic(names)
         };

@@ -1,4 +1,4 @@
-//! A long answer, read part by part.
+//! A long response, read in chunks.
 
 use crate::{DataError, edge::Edge, print::Row};
 use banyan_http::AnswerBody;
@@ -10,18 +10,18 @@ use std::{
     time::Duration,
 };
 
-/// Octets that are read before rows are made of them: rows of one part have columns of the same width.
+/// Number of bytes to buffer before parsing rows. The rows of one chunk share their column widths.
 const PART: usize = 64 << 10;
-/// Interval at which the display of the progress moves.
+/// Interval at which the progress display is redrawn.
 const TICK: Duration = Duration::from_millis(200);
 
-/// The answer. While standard output goes elsewhere, a terminal shows how much has arrived.
+/// A response body. While standard output is redirected, the terminal shows how much has been received.
 pub(crate) struct Answer<'a> {
     edge: &'a Edge,
     body: AnswerBody,
-    /// Octets behind the last complete line.
+    /// Bytes after the last complete line.
     rest: BytesMut,
-    /// The last part that has arrived.
+    /// The last chunk received.
     last: Bytes,
     progress: ProgressBar,
 }
@@ -31,11 +31,11 @@ impl Answer<'_> {
         let progress = if io::stdout().is_terminal() {
             ProgressBar::hidden()
         } else {
-            // It is hidden, too, if standard error is no terminal.
+            // The bar is also hidden if standard error is not a terminal.
             ProgressBar::no_length()
         };
         let template = "{spinner} {bytes}, {bytes_per_sec}, {elapsed}";
-        progress.set_style(ProgressStyle::with_template(template).expect("a template that is written here"));
+        progress.set_style(ProgressStyle::with_template(template).expect("the template is a valid constant"));
         if !progress.is_hidden() {
             progress.enable_steady_tick(TICK);
         }
@@ -48,7 +48,7 @@ impl Answer<'_> {
         Answer { edge, body, rest: BytesMut::new(), last: Bytes::new(), progress: ProgressBar::hidden() }
     }
 
-    /// Returns the next octets; `None` at the end.
+    /// Returns the next chunk; `None` at the end.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, DataError> {
         let part = self.body.next().await.map_err(|source| match cause(&self.last) {
             Some(why) => DataError::Busy { edge: self.edge.origin.clone(), why },
@@ -59,10 +59,10 @@ impl Answer<'_> {
         Ok(part)
     }
 
-    /// Returns the next rows of an answer that has one in each line; `None` at the end.
+    /// Returns the next rows of a JSON Lines response; `None` at the end.
     pub(crate) async fn rows(&mut self) -> Result<Option<Vec<Row>>, DataError> {
         let mut is_whole = false;
-        // A line with the cause of an error is no row; the error follows it.
+        // A line with an error cause is not a row; keep reading until the error that follows it.
         while !is_whole && (self.rest.len() < PART || cause(&self.last).is_some()) {
             match self.next().await? {
                 Some(part) => self.rest.extend_from_slice(&part),
@@ -72,7 +72,7 @@ impl Answer<'_> {
         let complete = match self.rest.iter().rposition(|octet| *octet == b'\n') {
             _ if is_whole => self.rest.len(),
             Some(end) => end + 1,
-            None => return Err(self.edge.unexpected("a line without an end")),
+            None => return Err(self.edge.unexpected("unterminated line")),
         };
         let lines = self.rest.split_to(complete);
         let lines = lines[..].split(|octet| *octet == b'\n').filter(|line| !line.trim_ascii().is_empty());

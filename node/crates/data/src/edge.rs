@@ -1,4 +1,4 @@
-//! The edge that a command talks to, and who asks.
+//! The client for the edge, and the user's credentials.
 
 use crate::{DataError, address::Address, print::Output};
 use banyan_http::{AnswerBody, Client, ClientConfig, SendError};
@@ -10,33 +10,33 @@ use serde_json::Value;
 use std::{fs, path::PathBuf, time::Duration};
 use zeroize::Zeroizing;
 
-/// Time limit for the beginning of an answer; an edge gives up earlier.
+/// Timeout for the response headers; the edge's own timeout is shorter.
 const ANSWER_WITHIN: Duration = Duration::from_secs(30);
-/// Path of sclBase if the address of the edge has none.
+/// Default path of sclBase, if the edge's URL has none.
 const SCL_BASE: &str = "/m2m";
-/// Octets of an answer that is read whole.
+/// Maximum size of a buffered response, in bytes.
 const ANSWER_BYTES_MAX: usize = 1 << 30;
 
 pub(crate) const JSON: &str = "application/json";
 pub(crate) const JSON_LINES: &str = "application/x-ndjson";
 pub(crate) const CSV: &str = "text/csv";
 
-/// Options that all commands have.
+/// Options common to all data commands.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Options {
     /// Output format
     #[arg(long, short, value_enum, default_value_t, value_name = "FORMAT")]
     pub(crate) output: Output,
-    /// Address of the edge, with the path of sclBase if that is not /m2m
+    /// URL of the edge, including the sclBase path if it is not /m2m
     #[arg(long, env = "BANYAN_EDGE", default_value = "http://127.0.0.1:8080", value_name = "URL", value_parser = address)]
     edge: (String, String),
-    /// CA certificates of the edge, PEM. Default: those that this machine trusts
+    /// CA certificates of the edge, PEM. Default: the system's trusted certificates
     #[arg(long, value_name = "FILE")]
     edge_ca: Option<PathBuf>,
-    /// Who asks, in open mode. Default: the SCL itself, which may do everything
+    /// Requesting entity, for an edge in open mode. Default: the SCL itself, which has all permissions
     #[arg(long, value_name = "ENTITY")]
     from: Option<String>,
-    /// Bearer token
+    /// File with a bearer token
     #[arg(long, env = "BANYAN_TOKEN_FILE", value_name = "FILE")]
     token_file: Option<PathBuf>,
     /// Client certificate, PEM
@@ -45,7 +45,7 @@ pub(crate) struct Options {
     /// Private key of the certificate, PEM
     #[arg(long, value_name = "FILE", requires = "certificate")]
     key: Option<PathBuf>,
-    /// Saved options, as `banyan profile ls` lists them
+    /// Profile with saved options; see `banyan profile ls`
     #[arg(long = "profile", env = "BANYAN_PROFILE", value_name = "NAME")]
     _profile: Option<String>,
 }
@@ -68,7 +68,7 @@ fn address(text: &str) -> Result<(String, String), &'static str> {
 pub(crate) type Content = (Option<&'static str>, Bytes);
 pub(crate) const NOTHING: Content = (None, Bytes::new());
 
-/// An edge, with the credentials of the user.
+/// A client for an edge, with the user's credentials.
 pub(crate) struct Edge {
     client: Client,
     pub(crate) origin: String,
@@ -80,7 +80,7 @@ pub(crate) struct Edge {
 }
 
 impl Options {
-    /// Reads the files; connects at the first request.
+    /// Reads the credential files. The client connects on the first request.
     pub(crate) fn open(&self) -> Result<Edge, DataError> {
         let (origin, base) = self.edge.clone();
         let identity = match (&self.certificate, &self.key) {
@@ -120,7 +120,7 @@ impl Options {
 }
 
 impl Edge {
-    /// Sends a request for a resource and returns the successful answer as soon as it begins.
+    /// Sends a request and returns a successful response as soon as its headers arrive.
     pub(crate) async fn open(
         &self,
         method: Method,
@@ -142,17 +142,17 @@ impl Edge {
         }
         if let Some(authorization) = &self.authorization {
             let mut value = HeaderValue::try_from(authorization.as_str())
-                .map_err(|_| DataError::Usage("the token file has something else than a token".to_owned()))?;
+                .map_err(|_| DataError::Usage("the token file does not contain a valid token".to_owned()))?;
             value.set_sensitive(true);
             request = request.header(header::AUTHORIZATION, value);
         }
         let request = request.body(octets);
-        let request = request.map_err(|error| DataError::Usage(format!("{path} is no address: {error}")))?;
+        let request = request.map_err(|error| DataError::Usage(format!("cannot build a valid request for {path}: {error}")))?;
         let answer = self.client.open(request, ANSWER_WITHIN).await.map_err(|source| self.silent(source))?;
         if answer.status().is_success() { Ok(answer) } else { Err(self.refusal(path, answer).await) }
     }
 
-    /// Sends a request and returns the whole answer.
+    /// Sends a request and returns the whole response body.
     pub(crate) async fn ask(&self, method: Method, path: &str, content: Content) -> Result<Bytes, DataError> {
         let answer = self.open(method, path, JSON, content).await?;
         answer.into_body().collect().await.map_err(|source| self.silent(source))
@@ -164,7 +164,7 @@ impl Edge {
         serde_json::from_slice(&body).map_err(|error| self.unexpected(error))
     }
 
-    /// Returns the address of a container's readings, with the criteria that are given.
+    /// Returns the path of a container's readings, with the given criteria as the query.
     pub(crate) fn readings<'c>(
         &self,
         container: &Address,
@@ -179,7 +179,7 @@ impl Edge {
         format!("{}/readings{separator}{query}", container.path(&self.base))
     }
 
-    /// Returns the reason why a container's readings are missing, if it is not the container that is.
+    /// Turns a "not found" error for the readings into `NoReadings` if the container itself exists.
     pub(crate) async fn explained(&self, container: &Address, error: DataError) -> DataError {
         let is_there = matches!(error, DataError::Missing(_))
             && self.ask(Method::GET, &container.path(&self.base), NOTHING).await.is_ok();
@@ -194,7 +194,7 @@ impl Edge {
         DataError::Unexpected { edge: self.origin.clone(), why: why.to_string() }
     }
 
-    /// Returns the reason of an answer that is no success.
+    /// Converts an unsuccessful response into an error.
     async fn refusal(&self, path: &str, answer: Response<AnswerBody>) -> DataError {
         let edge = self.origin.clone();
         let status = answer.status();
@@ -216,7 +216,7 @@ impl Edge {
     }
 }
 
-/// Returns what an errorInfo says, or else the body of a proxy's answer.
+/// Returns the message from an errorInfo body, or else the status code's reason phrase.
 fn reason(body: &[u8], status: StatusCode) -> String {
     let document: Option<Value> = serde_json::from_slice(body).ok();
     let info = document.as_ref().and_then(|document| document.get("errorInfo"));

@@ -1,4 +1,4 @@
-//! Reasons why a command fails, and what scripts learn of them.
+//! Errors of the data commands, and their exit codes.
 
 use banyan_http::SendError;
 use banyan_net::tls::TlsError;
@@ -7,8 +7,8 @@ use std::{io, path::PathBuf};
 /// Failure of a command.
 #[derive(Debug, thiserror::Error)]
 pub enum DataError {
-    /// The edge cannot be reached, or its answer broke off.
-    #[error("{edge} does not answer")]
+    /// The edge is unreachable, or its response was interrupted.
+    #[error("request to {edge} failed")]
     Silent {
         /// Address of the edge.
         edge: String,
@@ -16,50 +16,50 @@ pub enum DataError {
         #[source]
         source: SendError,
     },
-    /// The edge cannot answer now, and the same request may succeed later.
-    #[error("{edge} cannot do this now: {why}")]
+    /// The edge is temporarily unavailable; a retry may succeed.
+    #[error("{edge} is temporarily unavailable: {why}")]
     Busy {
         /// Address of the edge.
         edge: String,
-        /// What it says.
+        /// The edge's message.
         why: String,
     },
-    /// There is no such resource, or the user may not know of it.
-    #[error("{0}: there is no such resource, or you may not see it")]
+    /// The resource does not exist, or is hidden from the user.
+    #[error("{0}: resource not found, or you lack permission to see it")]
     Missing(String),
-    /// The container exists, but has no readings.
-    #[error("the cluster does not know readings yet: it does when all members run release 0.3.0 or later")]
+    /// The container exists, but the cluster does not support readings yet.
+    #[error("the cluster does not support readings yet; all members must run release 0.3.0 or later")]
     NoReadings,
-    /// The edge wants to know who asks.
+    /// The edge requires authentication.
     #[error(
-        "{edge} wants to know who asks: give --token-file, or --certificate and --key, or a --profile that has them"
+        "{edge} requires authentication: pass --token-file, or --certificate and --key, or a --profile that has them"
     )]
     Stranger {
         /// Address of the edge.
         edge: String,
     },
-    /// The edge refused the request.
-    #[error("{address}: refused with {status}: {why}")]
+    /// The edge rejected the request.
+    #[error("{address}: rejected with {status}: {why}")]
     Refused {
         /// The resource.
         address: String,
         /// The HTTP status.
         status: u16,
-        /// What the edge says.
+        /// The edge's message.
         why: String,
     },
-    /// The answer is not what an edge answers.
-    #[error("{edge} answers something else than an edge: {why}")]
+    /// The response is not one that an edge would send.
+    #[error("unexpected response from {edge}, which may not be an edge: {why}")]
     Unexpected {
         /// Address of the edge.
         edge: String,
-        /// What is wrong with it.
+        /// What is wrong with the response.
         why: String,
     },
-    /// The command cannot be carried out with these options.
+    /// The arguments are invalid for this command.
     #[error("{0}")]
     Usage(String),
-    /// The answer to a question was no.
+    /// The user declined the confirmation prompt.
     #[error("nothing was deleted")]
     Declined,
     /// A file cannot be read.
@@ -72,19 +72,19 @@ pub enum DataError {
         source: io::Error,
     },
     /// Certificates cannot be used.
-    #[error("no connection with TLS")]
+    #[error("failed to set up TLS")]
     Tls(#[from] TlsError),
     /// Standard output cannot be written.
-    #[error("the answer cannot be printed")]
+    #[error("failed to write to standard output")]
     Print(#[source] io::Error),
-    /// The program that reads standard output has ended, which is no failure.
-    #[error("the reader is gone")]
+    /// The process that reads standard output has exited, which is not a failure.
+    #[error("standard output was closed")]
     ReaderGone,
 }
 
 impl DataError {
-    /// Returns the exit code of the process: 2 for a wrong command line, 3 if there was no answer and the command can be
-    /// repeated, 4 if the edge refused, else 1.
+    /// Returns the process exit code: 2 for an invalid command line, 3 if the edge was unavailable and the command can
+    /// be retried, 4 if the edge rejected the request, and 1 otherwise.
     pub fn exit_code(&self) -> u8 {
         match self {
             DataError::Usage(_) => 2,

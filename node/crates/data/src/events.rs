@@ -1,25 +1,25 @@
-//! Server-sent events, as a live stream of an edge writes them.
+//! Parser for the server-sent events of an edge's live stream.
 
 /// An event.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Event {
-    /// The place after which a new stream goes on.
+    /// The position after which a new stream resumes.
     pub(crate) id: Option<String>,
     /// Empty for new readings.
     pub(crate) kind: String,
-    /// Its lines.
+    /// The `data` lines.
     pub(crate) data: Vec<String>,
 }
 
-/// Makes events of the octets of a stream, which may be divided anywhere.
+/// Parses events from a byte stream that may be split at any point.
 #[derive(Default)]
 pub(crate) struct EventReader {
-    /// Octets behind the last complete event.
+    /// Bytes after the last complete event.
     rest: Vec<u8>,
 }
 
 impl EventReader {
-    /// Adds octets, and returns the events that are complete now.
+    /// Appends bytes, and returns the events that are now complete.
     pub(crate) fn read(&mut self, octets: &[u8]) -> Vec<Event> {
         self.rest.extend_from_slice(octets);
         let Some(end) = self.rest.windows(2).rposition(|pair| pair == b"\n\n") else { return Vec::new() };
@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn events_are_whole_however_they_arrive() {
+    fn events_are_parsed_regardless_of_chunk_boundaries() {
         let stream = "retry: 1000\n\nid: 1-1\n\n:\n\nevent: gap\ndata: 2\n\nid: 5-4\ndata: {\"value\":\"a: b\"}\ndata: {}\n\nid: 6";
         let event = |id: Option<&str>, kind: &str, data: &[&str]| Event {
             id: id.map(str::to_owned),

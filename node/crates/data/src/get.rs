@@ -11,25 +11,25 @@ use clap::Args;
 use http::{Method, header};
 use std::io::{self, IsTerminal};
 
-/// Number of readings if neither a number nor a time is given.
+/// Number of readings to print without `--newest` or `--since`.
 const NEWEST: u64 = 10;
 
 /// Options of `banyan get`.
 #[derive(Args, Debug)]
 pub struct Get {
-    /// Container, as meter/power, or any resource by its path, which begins with /
+    /// Container, such as meter/power, or the path of any resource, starting with /
     #[arg(value_name = "PATH", value_parser = Address::parse)]
     address: Address,
-    /// Number of readings [default: 10, with --since all]
+    /// Number of newest readings [default: 10, or all with --since]
     #[arg(long, short, value_name = "N")]
     newest: Option<u64>,
-    /// Measured at this time or later: 2026-12-01, 7d
+    /// Only readings measured at or after this time: 2026-12-01, 7d
     #[arg(long, value_name = "TIME")]
     since: Option<String>,
-    /// Measured before this time
+    /// Only readings measured before this time
     #[arg(long, value_name = "TIME")]
     until: Option<String>,
-    /// One line for each span: min, max, mean, last, count
+    /// Aggregate into intervals of this length: min, max, mean, last, count
     #[arg(long, value_name = "SPAN")]
     every: Option<String>,
     #[command(flatten)]
@@ -78,11 +78,11 @@ impl Get {
         Ok(())
     }
 
-    /// Prints a resource as JSON, and content as it is.
+    /// Prints a resource as JSON, or its content unchanged.
     async fn resource(&self, edge: &Edge) -> Result<(), DataError> {
         let criteria = [&self.since, &self.until, &self.every].into_iter().any(Option::is_some);
         if criteria || self.newest.is_some() || self.options.output == Output::Csv {
-            let why = format!("only containers have readings, and {} is none", self.address);
+            let why = format!("only containers have readings, and {} is not a container", self.address);
             return Err(DataError::Usage(why));
         }
         let path = self.address.path(&edge.base);
@@ -102,7 +102,7 @@ impl Get {
             print::write(&part)?;
             last = part.last().copied().or(last);
         }
-        // The prompt would stand behind the content.
+        // Without a newline, the shell prompt would follow the content on the same line.
         if last != Some(b'\n') && (io::stdout().is_terminal() || self.options.output == Output::Jsonl) {
             print::write(b"\n")?;
         }

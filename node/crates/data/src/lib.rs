@@ -1,7 +1,7 @@
-//! The command line for data: `banyan ls`, `get`, `put`, `tail` and `rm` ask an edge over HTTP, as any application does.
+//! The data commands: `banyan ls`, `get`, `put`, `tail` and `rm` call an edge over HTTP, like any application.
 //!
-//! In reading order: `address` makes the address of a resource of what was typed; `edge` sends requests; `answer`
-//! reads long answers and `events` live streams, and `print` writes them. Each command has a file.
+//! In reading order: `address` parses resource addresses; `edge` sends requests; `answer` reads long responses and
+//! `events` reads live streams; `print` writes the output. Each command has its own file.
 
 mod address;
 mod answer;
@@ -47,7 +47,7 @@ pub enum Command {
 }
 
 impl Command {
-    /// Returns true if the output, and so the reason of a failure, is JSON.
+    /// Returns true if the output, including errors, is JSON.
     pub fn prints_json(&self) -> bool {
         let options = match self {
             Command::Ls(command) => &command.options,
@@ -60,7 +60,7 @@ impl Command {
     }
 }
 
-/// Runs a command and prints the answer.
+/// Runs a command and prints the result.
 ///
 /// # Errors
 /// [`DataError`].
@@ -74,7 +74,7 @@ pub fn run(command: Command) -> LocalBoxFuture<'static, Result<(), DataError>> {
             Command::Rm(command) => command.run().await,
         };
         match outcome {
-            // As after `| head -3`.
+            // For example, after `| head -3`.
             Err(DataError::ReaderGone) => Ok(()),
             outcome => outcome,
         }

@@ -1,4 +1,4 @@
-//! `banyan ls`: applications, or the containers of one, with their newest values.
+//! `banyan ls`: lists applications, or an application's containers, with their newest values.
 
 use crate::{
     DataError,
@@ -14,19 +14,19 @@ use futures_util::{StreamExt, stream};
 use http::Method;
 use serde_json::{Value, value::to_raw_value};
 
-/// Containers that are asked for at the same time.
+/// Number of containers that are queried concurrently.
 const AT_ONCE: usize = 8;
-/// Columns in CSV, and those that `--long` adds.
+/// The CSV columns; `--long` adds those after the first `SHORT`.
 const COLUMNS: [&str; 7] = ["path", "time", "name", "value", "unit", "count", "size"];
 const SHORT: usize = 5;
 
 /// Options of `banyan ls`.
 #[derive(Args, Debug)]
 pub struct Ls {
-    /// Application or container, as meter/power, or its path, which begins with /. Without it all applications are listed
+    /// Application or container, such as meter/power, or its path, starting with /. If omitted, lists all applications
     #[arg(value_name = "PATH", value_parser = Address::parse)]
     address: Option<Address>,
-    /// Also show count and size
+    /// Also show the number of instances and their size
     #[arg(long, short)]
     long: bool,
     #[command(flatten)]
@@ -35,7 +35,7 @@ pub struct Ls {
 
 /// A resource in the list.
 struct Entry {
-    /// Name to type.
+    /// The name as the user would type it.
     name: String,
     path: String,
     is_container: bool,
@@ -48,7 +48,7 @@ impl Ls {
         let mut outcomes = stream::iter(&entries).map(|entry| self.details(&edge, entry)).buffered(AT_ONCE);
         let mut rows = Vec::with_capacity(entries.len());
         let mut failure = None;
-        // A container that cannot be read is listed without details, and fails the command only at its end.
+        // An unreadable container is listed without details, and the command fails only after printing the list.
         while let Some(outcome) = outcomes.next().await {
             let name = &entries[rows.len()].name;
             let mut row = match outcome {
@@ -91,7 +91,7 @@ impl Ls {
         }
     }
 
-    /// Returns the applications, or what is in the named one.
+    /// Returns all applications, or the containers below the given address.
     async fn entries(&self, edge: &Edge) -> Result<Vec<Entry>, DataError> {
         let Some(address) = &self.address else {
             let mut entries = members(edge, &edge.base, "applications", |name, _| name.to_owned()).await?;
@@ -137,7 +137,7 @@ fn set(row: &mut Row, column: &str, value: Value) {
     row.extend(to_raw_value(&value).ok().map(|value| (column.to_owned(), value)));
 }
 
-/// Returns the members of a collection. `name` makes what is shown of their names and paths.
+/// Returns the members of a collection. `name` builds the display name from a member's ID and path.
 async fn members(
     edge: &Edge,
     parent: &str,
@@ -152,11 +152,11 @@ async fn members(
         let name = name(reference["id"].as_str()?, &path);
         Some(Entry { name, path, is_container: kind == "container" })
     };
-    let references = references.as_array().ok_or_else(|| edge.unexpected("no list of references"))?;
+    let references = references.as_array().ok_or_else(|| edge.unexpected("missing list of references"))?;
     Ok(references.iter().filter_map(entry).collect())
 }
 
-/// Returns the newest reading of a container; nothing if it has none, or if the user may not read it.
+/// Returns a container's newest reading; an empty row if there is none or the user may not read it.
 async fn newest(edge: &Edge, path: &str) -> Result<Row, DataError> {
     let path = format!("{path}/readings?newest=1");
     match edge.open(Method::GET, &path, JSON_LINES, NOTHING).await {

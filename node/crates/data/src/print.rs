@@ -1,4 +1,4 @@
-//! Answers on standard output, as tables for people and in the formats of programs.
+//! Writes results to standard output, as tables or in machine-readable formats.
 
 use crate::{DataError, edge};
 use banyan_codec::readings::{csv_name, csv_text};
@@ -14,21 +14,21 @@ use std::{
 /// Output format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Output {
-    /// Columns for people
+    /// Human-readable table
     #[default]
     Table,
     /// One JSON document
     Json,
-    /// A JSON document in each line
+    /// One JSON document per line
     Jsonl,
-    /// Columns with commas, and a header
+    /// Comma-separated values with a header
     Csv,
-    /// Values alone, or the octets of a content
+    /// Only the values, or the raw content
     Raw,
 }
 
 impl Output {
-    /// Returns the media type in which readings are asked for.
+    /// Returns the media type in which to request readings.
     pub(crate) fn media_type(self) -> &'static str {
         match self {
             Output::Json => edge::JSON,
@@ -80,19 +80,19 @@ fn for_terminal(mut previous: u8, bytes: &[u8]) -> Vec<u8> {
     out
 }
 
-/// A reading, or the summary of a span, as the edge writes it in a line. Numbers keep their digits.
+/// A reading or an interval summary, as one line of the edge's response. Numbers keep their exact digits.
 pub(crate) type Row = BTreeMap<String, Box<RawValue>>;
 
-/// Members of a row, in the order of their columns.
+/// The fields of a row, in column order.
 const COLUMNS: [&str; 11] =
     ["path", "time", "name", "value", "min", "max", "mean", "last", "unit", "count", "size"];
 
-/// Returns a member of a row: text without its quotes, anything else as it is.
+/// Formats a field: strings without their quotes, and other values unchanged.
 fn text(value: &RawValue) -> String {
     serde_json::from_str(value.get()).unwrap_or_else(|_| value.get().to_owned())
 }
 
-/// Returns text for people without control characters, because it may come from anybody.
+/// Escapes control characters for display, because the text is untrusted.
 pub(crate) fn plain(text: &str) -> String {
     let mut plain = String::with_capacity(text.len());
     for letter in text.chars() {
@@ -105,26 +105,26 @@ pub(crate) fn plain(text: &str) -> String {
     plain
 }
 
-/// Returns the members of a row as a line without columns.
+/// Formats a row as one line, without column alignment.
 pub(crate) fn line(row: &Row) -> String {
     let cells: Vec<String> =
         COLUMNS.iter().filter_map(|column| Some(plain(&text(row.get(*column)?)))).collect();
     cells.join("  ") + "\n"
 }
 
-/// Returns a row as a JSON document in a line.
+/// Formats a row as one line of JSON.
 pub(crate) fn json_line(row: &Row) -> String {
     let members: Vec<String> =
         COLUMNS.iter().filter_map(|column| Some(format!("\"{column}\":{}", row.get(*column)?))).collect();
     format!("{{{}}}\n", members.join(","))
 }
 
-/// Returns the value of a row alone, as a line.
+/// Formats only the row's value, as one line.
 pub(crate) fn value_line(row: &Row) -> String {
     row.get("value").or(row.get("last")).map(|value| text(value)).unwrap_or_default() + "\n"
 }
 
-/// Returns a member of a row as the edge writes it in CSV, so that no text becomes a formula in a spreadsheet.
+/// Formats a field for CSV as the edge does, so that no text becomes a formula in a spreadsheet.
 fn csv_cell(column: &str, value: &RawValue) -> String {
     match serde_json::from_str::<String>(value.get()) {
         Ok(text) if column == "value" => csv_text(&text),
@@ -145,7 +145,7 @@ pub(crate) fn csv_lines(columns: &[&str], rows: &[Row]) -> Result<Vec<u8>, DataE
     table.into_inner().map_err(|error| DataError::Print(error.into_error()))
 }
 
-/// Returns a JSON document with a line for each member. Their order and the digits of numbers stay as they are.
+/// Pretty-prints a JSON document, preserving the key order and the digits of numbers.
 pub(crate) fn indented(document: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(2 * document.len());
     let mut depth = 0_usize;
@@ -199,7 +199,7 @@ pub(crate) struct Table {
 }
 
 impl Table {
-    /// Returns the next rows, and the header if they have other columns than those before.
+    /// Formats the next rows, with a header if their columns differ from the previous page.
     pub(crate) fn page(&mut self, rows: &[Row]) -> String {
         let has = |column: &&str| rows.iter().any(|row| row.contains_key(*column));
         let columns: Vec<&str> = COLUMNS.into_iter().filter(has).collect();
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn a_document_gets_lines_and_keeps_its_digits() {
+    fn pretty_printing_preserves_key_order_and_digits() {
         let document = r#"{"b": 1.50,"a":[],"c":["x{\\\",",{ }]}"#;
         let expected = r#"{
   "b": 1.50,
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_alone_is_as_it_was_sent() {
+    fn a_raw_value_is_printed_as_it_was_sent() {
         for (json, expected) in
             [(r#"{"value":"on"}"#, "on\n"), (r#"{"value":21.5}"#, "21.5\n"), (r#"{"last":true}"#, "true\n")]
         {

@@ -17,18 +17,19 @@ use std::{
 };
 use tokio::time::{Instant, sleep};
 
-/// Time for which a busy cluster is asked again. The shards of a new one take readings a moment after everything else.
+/// How long to retry while the cluster is busy. The shards of a new cluster accept readings slightly later than other
+/// requests.
 const BUSY_MAX: Duration = Duration::from_secs(5);
-/// Pause before that.
+/// Delay between retries.
 const AGAIN: Duration = Duration::from_millis(200);
 
 /// Options of `banyan put`.
 #[derive(Args, Debug)]
 pub struct Put {
-    /// Container, as meter/power; it is made if it is missing. Or the path of a container, which begins with /
+    /// Container, such as meter/power, which is created if missing; or the path of a container, starting with /
     #[arg(value_name = "PATH", value_parser = Address::parse)]
     address: Address,
-    /// Value. Without it standard input is stored: JSON, JSON Lines, SenML, CSV or text
+    /// Value to store. If omitted, reads standard input: JSON, JSON Lines, SenML, CSV or text
     #[arg(allow_negative_numbers = true)]
     value: Option<String>,
     /// Time of measurement [default: now]
@@ -45,7 +46,7 @@ impl Put {
     pub(crate) async fn run(self) -> Result<(), DataError> {
         if !self.address.is_container() {
             let why =
-                format!("only containers take values, and {} is none: {0}/power may be one", self.address);
+                format!("only containers store values, and {} is not a container; try a name such as {0}/power", self.address);
             return Err(DataError::Usage(why));
         }
         let edge = self.options.open()?;
@@ -75,7 +76,7 @@ impl Put {
         }
     }
 
-    /// Returns what is stored. The edge finds out by itself which form it has.
+    /// Returns the request body. The edge detects the format if no media type is given.
     fn content(&self) -> Result<Content, DataError> {
         let Some(value) = &self.value else { return Ok((None, standard_input()?)) };
         let Some(unit) = &self.unit else { return Ok((None, value.clone().into())) };
@@ -89,7 +90,7 @@ impl Put {
 fn standard_input() -> Result<Bytes, DataError> {
     let mut input = io::stdin().lock();
     if input.is_terminal() {
-        note("type the values, and end with Ctrl-D");
+        note("enter the values, then press Ctrl-D");
     }
     let mut octets = Vec::new();
     let read = input.read_to_end(&mut octets);
@@ -97,7 +98,7 @@ fn standard_input() -> Result<Bytes, DataError> {
     Ok(octets.into())
 }
 
-/// Makes the missing ones of an application and its containers. Returns true if it made any.
+/// Creates the application and its containers if they are missing. Returns true if any was created.
 async fn make(edge: &Edge, address: &Address) -> Result<bool, DataError> {
     let Some(names) = address.names() else { return Ok(false) };
     let mut has_made = false;
@@ -111,10 +112,10 @@ async fn make(edge: &Edge, address: &Address) -> Result<bool, DataError> {
         let content = (Some(JSON), document.to_string().into());
         match edge.ask(Method::POST, &format!("{parent}/{collection}"), content).await {
             Ok(_) => {
-                note(format_args!("made the {kind} {}", names[..=depth].join("/")));
+                note(format_args!("created {kind} {}", names[..=depth].join("/")));
                 has_made = true;
             }
-            // It exists.
+            // The resource already exists.
             Err(DataError::Refused { status: 409, .. }) => {}
             Err(error) => return Err(error),
         }

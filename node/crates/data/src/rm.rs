@@ -1,4 +1,4 @@
-//! `banyan rm`: deletes a resource and everything below it, after a question.
+//! `banyan rm`: deletes a resource and everything below it, after confirmation.
 
 use crate::{
     DataError,
@@ -14,10 +14,10 @@ use std::io::{self, BufRead, IsTerminal, Write};
 /// Options of `banyan rm`.
 #[derive(Args, Debug)]
 pub struct Rm {
-    /// Application or container, as meter/power, or any resource by its path, which begins with /
+    /// Application or container, such as meter/power, or the path of any resource, starting with /
     #[arg(value_name = "PATH", value_parser = Address::parse)]
     address: Address,
-    /// Do not ask; required without a terminal
+    /// Do not ask for confirmation; required without a terminal
     #[arg(long, short)]
     yes: bool,
     #[command(flatten)]
@@ -40,11 +40,11 @@ impl Rm {
     }
 }
 
-/// Asks on the terminal.
+/// Asks for confirmation on the terminal.
 fn is_confirmed(question: &str) -> Result<bool, DataError> {
     let mut input = io::stdin().lock();
     if !input.is_terminal() {
-        return Err(DataError::Usage("nobody can be asked whether to delete it: give --yes".to_owned()));
+        return Err(DataError::Usage("cannot ask for confirmation without a terminal; pass --yes".to_owned()));
     }
     let mut notes = io::stderr();
     let mut answer = String::new();

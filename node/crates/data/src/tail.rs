@@ -1,5 +1,5 @@
-//! `banyan tail`: readings as they arrive. `live` has them from an edge's stream, `questions` from older edges. Whoever begins
-//! before the first value waits for it.
+//! `banyan tail`: prints readings as they arrive. `live` reads them from an edge's live stream, and `questions` polls
+//! older edges. If the container does not exist yet, the command waits for it.
 
 mod live;
 mod questions;
@@ -18,9 +18,9 @@ use live::LiveReadings;
 use std::{collections::HashSet, time::Duration};
 use tokio::time::sleep;
 
-/// Pause between two questions for a container that is not there.
+/// Polling interval while the container does not exist.
 const PAUSE: Duration = Duration::from_secs(1);
-/// Number of readings to begin with that may have come in such a pause.
+/// Number of existing readings to print after such a wait, because they may have arrived between two polls.
 const WAITED_FOR: u64 = 1_000;
 /// Columns in CSV.
 const COLUMNS: [&str; 4] = ["time", "name", "value", "unit"];
@@ -28,10 +28,10 @@ const COLUMNS: [&str; 4] = ["time", "name", "value", "unit"];
 /// Options of `banyan tail`.
 #[derive(Args, Debug)]
 pub struct Tail {
-    /// Container, as meter/power, or its path, which begins with /
+    /// Container, such as meter/power, or its path, starting with /
     #[arg(value_name = "PATH", value_parser = Address::parse)]
     address: Address,
-    /// Begin with this many older ones
+    /// Number of existing readings to print first
     #[arg(long, short, default_value_t = 1, value_name = "N")]
     newest: u64,
     #[command(flatten)]
@@ -41,7 +41,7 @@ pub struct Tail {
 impl Tail {
     pub(crate) async fn run(mut self) -> Result<(), DataError> {
         if !self.address.is_container() {
-            let why = format!("only containers have readings, and {} is none", self.address);
+            let why = format!("only containers have readings, and {} is not a container", self.address);
             return Err(DataError::Usage(why));
         }
         let edge = self.options.open()?;
@@ -51,7 +51,7 @@ impl Tail {
         let Some(mut live) = LiveReadings::open(&edge, &self.address).await? else {
             return self.ask_again_and_again(&edge).await;
         };
-        // What arrives before the older ones are printed comes twice.
+        // Readings that arrive before the existing ones are fetched are received twice, so deduplicate them.
         let older = self.older(&edge).await?;
         let mut printed = self.print_older(&older)?;
         loop {
@@ -61,7 +61,7 @@ impl Tail {
         }
     }
 
-    /// Waits until there is a container. Returns false if it was there.
+    /// Waits until the container exists. Returns false if no wait was needed.
     async fn wait_for_container(&self, edge: &Edge) -> Result<bool, DataError> {
         let path = self.address.path(&edge.base);
         let mut has_waited = false;
@@ -69,7 +69,7 @@ impl Tail {
             match edge.document(&path).await {
                 Ok(_) => return Ok(has_waited),
                 Err(missing @ DataError::Missing(_)) if !has_waited => {
-                    note(format_args!("{missing}. Waiting for it"));
+                    note(format_args!("{missing}; waiting for it to be created"));
                     has_waited = true;
                 }
                 Err(DataError::Missing(_)) => {}
@@ -79,7 +79,7 @@ impl Tail {
         }
     }
 
-    /// Returns the readings to begin with, the oldest first.
+    /// Returns the existing readings to print first, oldest first.
     async fn older(&self, edge: &Edge) -> Result<Vec<Row>, DataError> {
         if self.newest == 0 {
             return Ok(Vec::new());
@@ -92,13 +92,13 @@ impl Tail {
             rows.extend(page);
         }
         rows.reverse();
-        // Those of one time come in their order.
+        // Readings with the same timestamp were already in order.
         let time = |row: &Row| row.get("time").map(|time| time.get().to_owned());
         rows.chunk_by_mut(|one, next| time(one) == time(next)).for_each(<[Row]>::reverse);
         Ok(rows)
     }
 
-    /// Prints the first rows, and returns them as lines by which they are known if they come again.
+    /// Prints the existing rows, and returns them as JSON lines for deduplication.
     fn print_older(&self, rows: &[Row]) -> Result<HashSet<String>, DataError> {
         if self.options.output == Output::Csv {
             print::write(format!("{}\n", COLUMNS.join(",")).as_bytes())?;

@@ -1,4 +1,4 @@
-//! Readings from the live stream of an edge. A broken stream goes on after the last event, at whichever edge answers.
+//! Readings from an edge's live stream. A broken stream resumes after the last event, on whichever edge responds.
 
 use crate::{
     DataError,
@@ -14,11 +14,12 @@ use std::{collections::VecDeque, time::Duration};
 use tokio::time::{sleep, timeout};
 
 const EVENTS: &str = "text/event-stream";
-/// HTTP status of an edge that knows no live streams.
+/// HTTP status from an edge that does not support live streams.
 const NOT_ACCEPTABLE: u16 = 406;
 const PAUSE_MIN: Duration = Duration::from_millis(200);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
-/// An edge sends a comment after 15 s without readings. Without three of them the connection is broken.
+/// An edge sends a keepalive comment after 15 s without readings. After three missed keepalives, the connection counts
+/// as broken.
 const SILENCE_MAX: Duration = Duration::from_secs(45);
 
 /// The readings of a container as they arrive.
@@ -29,14 +30,14 @@ pub(super) struct LiveReadings<'a> {
     body: Option<AnswerBody>,
     reader: EventReader,
     events: VecDeque<Event>,
-    /// The id of the last event.
+    /// The ID of the last event.
     last: Option<String>,
     backoff: Backoff,
     has_trouble: bool,
 }
 
 impl<'a> LiveReadings<'a> {
-    /// Opens a stream that begins with what arrives from now on; `None` if the edge has none.
+    /// Opens a stream of the readings that arrive from now on; `None` if the edge does not support live streams.
     pub(super) async fn open(
         edge: &'a Edge,
         container: &'a Address,
@@ -53,7 +54,7 @@ impl<'a> LiveReadings<'a> {
         };
         match readings.connect().await {
             Ok(()) => Ok(Some(readings)),
-            // Edges of release 0.2.0 have no address for readings.
+            // Edges of release 0.2.0 have no route for readings.
             Err(DataError::Refused { status: NOT_ACCEPTABLE, .. } | DataError::Missing(_)) => Ok(None),
             Err(error) => Err(error),
         }
@@ -67,7 +68,7 @@ impl<'a> LiveReadings<'a> {
         Ok(())
     }
 
-    /// Waits for the next readings. If the edge is gone, it tries again until one answers.
+    /// Waits for the next readings. If the connection is lost, retries until an edge responds.
     pub(super) async fn next(&mut self) -> Result<Vec<Row>, DataError> {
         loop {
             if let Some(event) = self.events.pop_front() {
@@ -78,7 +79,7 @@ impl<'a> LiveReadings<'a> {
             } else if let Some(body) = &mut self.body {
                 match timeout(SILENCE_MAX, body.next()).await {
                     Ok(Ok(Some(part))) => self.events.extend(self.reader.read(&part)),
-                    // It broke, or the edge stops.
+                    // The stream broke, or the edge is shutting down.
                     _ => self.body = None,
                 }
             } else {
@@ -97,7 +98,7 @@ impl<'a> LiveReadings<'a> {
                     || matches!(error, DataError::Refused { status: NOT_ACCEPTABLE, .. }) =>
             {
                 if !self.has_trouble {
-                    note(format_args!("trying again: {}", exit_reason::sentence(&error)));
+                    note(format_args!("retrying: {}", exit_reason::sentence(&error)));
                 }
                 self.has_trouble = true;
             }
@@ -122,7 +123,7 @@ impl<'a> LiveReadings<'a> {
                 note(format_args!("{} batches were deleted before they could be read", data.concat()));
                 Ok(Vec::new())
             }
-            // At the end the answer to the next request says why.
+            // If the stream is closing, the response to the next request reports the reason.
             _ => Ok(Vec::new()),
         }
     }

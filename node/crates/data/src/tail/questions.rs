@@ -1,5 +1,4 @@
-//! New readings from edges without live streams: they are asked for new instances again and again. The content of these is read
-//! as the edge reads it.
+//! Polls edges without live streams for new instances, and decodes their content as an edge would.
 
 use super::Tail;
 use crate::{
@@ -15,16 +14,16 @@ use serde_json::Value;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// Pause between two questions for new instances.
+/// Polling interval for new instances.
 const PAUSE: Duration = Duration::from_secs(1);
 
 impl Tail {
     pub(super) async fn ask_again_and_again(&self, edge: &Edge) -> Result<(), DataError> {
         let container = self.address.path(&edge.base);
-        // What arrives before the older ones are printed is asked for, too, and left out then.
+        // Readings that arrive before the existing ones are printed are polled again, and deduplicated below.
         let newest = newest_instance(edge, &container).await?;
         let older = match self.older(edge).await {
-            // An older edge has no address for readings.
+            // An older edge has no route for readings.
             Err(DataError::Missing(_)) => match &newest {
                 Some(newest) => readings(edge, newest)?,
                 None => Vec::new(),
@@ -51,7 +50,7 @@ impl Tail {
                 Err(_) if has_trouble => {}
                 // The edge may be restarting.
                 Err(error) => {
-                    note(format_args!("trying again: {}", exit_reason::sentence(&error)));
+                    note(format_args!("retrying: {}", exit_reason::sentence(&error)));
                     has_trouble = true;
                 }
             }
@@ -67,19 +66,19 @@ fn creation_time(instance: &Value) -> Option<String> {
 async fn newest_instance(edge: &Edge, container: &str) -> Result<Option<Value>, DataError> {
     match edge.document(&format!("{container}/contentInstances/latest")).await {
         Ok(mut document) => Ok(Some(document["contentInstance"].take())),
-        // The container is there, or this fails, too.
+        // Distinguish an empty container from a missing one.
         Err(DataError::Missing(_)) => edge.document(container).await.map(|_| None),
         Err(error) => Err(error),
     }
 }
 
-/// Returns the instances that arrived later, the oldest first.
+/// Returns the instances created after `last`, oldest first.
 async fn instances_after(edge: &Edge, container: &str, last: Option<&str>) -> Result<Vec<Value>, DataError> {
     let query = last.map(|last| format!("?createdAfter={last}")).unwrap_or_default();
     let mut document = edge.document(&format!("{container}/contentInstances{query}")).await?;
     match document["contentInstances"]["contentInstanceCollection"]["contentInstance"].take() {
         Value::Array(instances) => Ok(instances),
-        _ => Err(edge.unexpected("no list of contentInstances")),
+        _ => Err(edge.unexpected("missing list of contentInstances")),
     }
 }
 
