@@ -69,7 +69,7 @@ pub(super) fn collect<V: TreeView>(
     let is_full = entries > limits.entries_max || waiting.octets.saturating_add(octets) > limits.octets_max;
     if waiting.entries > 0 && is_full {
         return Ok(Ok(ResponsePrimitive {
-            info: "the aggregation is full: its receiver does not take what waits".to_owned(),
+            info: "the aggregation is full: its receiver is not accepting the queued notifications".to_owned(),
             retry_after_ms: Some(FULL_RETRY_AFTER_MS),
             ..ResponsePrimitive::status(StatusCode::ServiceUnavailable)
         }));

@@ -36,7 +36,7 @@ pub(super) fn enqueue<V: TreeView>(
         state.waiting >= limits.entries_max || state.octets.saturating_add(octets) > limits.octets_max;
     if state.waiting > 0 && is_full {
         return Ok(Ok(ResponsePrimitive {
-            info: "the channel is full: its owner does not poll".to_owned(),
+            info: "the channel is full: its owner is not polling".to_owned(),
             retry_after_ms: Some(FULL_RETRY_AFTER_MS),
             ..ResponsePrimitive::status(StatusCode::ServiceUnavailable)
         }));

@@ -25,7 +25,7 @@ pub(super) fn create<V: TreeView>(
     notify_media: NotifyMedia,
 ) -> Answer<V> {
     let (Some(collection), Some(name)) = (path.parent(), path.name()) else {
-        return Ok(Err(Refusal::new(StatusCode::Conflict, "sclBase exists")));
+        return Ok(Err(Refusal::new(StatusCode::Conflict, "sclBase already exists")));
     };
     let resource_type = representation.resource_type;
     let root = match path.subtree() {
@@ -51,7 +51,7 @@ pub(super) fn create<V: TreeView>(
     }
     match holds::fixed_name(collection_type, resource_type) {
         Some(fixed) if fixed != name => {
-            return Ok(Err(Refusal::attribute("id", format_args!("is {fixed} here"))));
+            return Ok(Err(Refusal::attribute("id", format_args!("must be {fixed} in this collection"))));
         }
         None if holds::is_reserved(collection_type, name) => {
             return Ok(Err(Refusal::attribute("id", format_args!("{name} is reserved"))));

@@ -31,7 +31,7 @@ pub(super) fn defer<V: TreeView>(
     let totals = Totals::read(writer, place)?;
     let crowd = [
         (&totals.of_entity, limits.entity, "of this entity"),
-        (&totals.of_shard, limits.shard, "of entities whose requests lie together"),
+        (&totals.of_shard, limits.shard, "of all entities in this shard"),
     ];
     for (queue_totals, limits, owner) in crowd {
         if let Some(full) = full(queue_totals, octets, limits, owner) {
@@ -151,11 +151,11 @@ fn full(totals: &RequestTotals, octets: u64, limits: QueueLimits, owner: &str) -
     let RequestTotals { entries, octets: octets_before, .. } = totals;
     let octets_after = octets_before.saturating_add(octets);
     let info = if *entries >= limits.entries_max {
-        format!("X-etsi-correlationID: {entries} asynchronous requests {owner} are kept, no more may be")
+        format!("X-etsi-correlationID: {entries} asynchronous requests {owner} are stored, which is the limit")
     } else if *entries > 0 && octets_after > limits.octets_max {
         let octets_max = limits.octets_max;
         format!(
-            "X-etsi-correlationID: asynchronous requests {owner} would take {octets_after} octets, {octets_max} are allowed"
+            "X-etsi-correlationID: asynchronous requests {owner} would take {octets_after} bytes, {octets_max} are allowed"
         )
     } else {
         return None;

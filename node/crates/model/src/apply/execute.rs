@@ -37,7 +37,7 @@ fn cancel<V: TreeView>(writer: &mut Writer<'_, V>, path: &Path) -> Answer<V> {
     };
     match instance.representation.text("execStatus") {
         Some("FINISHED") => {
-            return Ok(Err(Refusal::new(StatusCode::Forbidden, "execStatus: FINISHED, nothing runs")));
+            return Ok(Err(Refusal::new(StatusCode::Forbidden, "execStatus: a FINISHED execInstance cannot be canceled")));
         }
         Some("CANCELLING") => {}
         _ => {
@@ -56,7 +56,7 @@ fn begin<V: TreeView>(writer: &mut Writer<'_, V>, path: &Path, attribute: &'stat
     let parent = path.parent().unwrap_or_default();
     let Some(mut reporting) = writer.tree().resource(&parent)? else { return Ok(Err(Refusal::not_found())) };
     let Some(status) = action_status(reporting.representation.resource_type) else {
-        return Ok(Err(Refusal::attribute(attribute, "nothing here reports this action")));
+        return Ok(Err(Refusal::attribute(attribute, "the parent resource has no status attribute for this action")));
     };
     let action = Value::Text(writer.scl.address(&path.child(attribute)));
     let running =

@@ -39,7 +39,7 @@ fn addressed_group<V: TreeView>(
     Ok(update::addressed_resource(writer, path, conditions)?.and_then(|resource| {
         match resource.representation.resource_type {
             ResourceType::Group => Ok(resource),
-            _ => Err(Refusal::attribute("members", "this is no group")),
+            _ => Err(Refusal::attribute("members", "the resource is not a group")),
         }
     }))
 }

@@ -52,7 +52,7 @@ pub(super) fn check_siblings<V: TreeView>(
     }
     let channels = path.parent().filter(|collection| collection.name() == Some("notificationChannels"));
     Ok(match channels.map(|channels| view::polling_channel(&tree, &channels)).transpose()?.flatten() {
-        Some(_) => Err(Refusal::new(StatusCode::Conflict, "there is a pollingChannel already")),
+        Some(_) => Err(Refusal::new(StatusCode::Conflict, "a pollingChannel already exists")),
         None => Ok(()),
     })
 }

@@ -59,7 +59,7 @@ pub(super) fn store_notify<V: TreeView>(
     let info = if renamed.is_empty() {
         String::new()
     } else {
-        format!("id: taken here, stored under another: {}", renamed.join(", "))
+        format!("id: not available, stored under a generated id: {}", renamed.join(", "))
     };
     Ok(Ok(ResponsePrimitive { info, ..ResponsePrimitive::status(StatusCode::Ok) }))
 }

@@ -35,7 +35,7 @@ pub(super) fn update<V: TreeView>(
         Err(refusal) => return Ok(Err(refusal)),
     };
     if before.representation.resource_type != representation.resource_type {
-        return Ok(Err(Refusal::new(StatusCode::BadRequest, "not the type of the addressed resource")));
+        return Ok(Err(Refusal::new(StatusCode::BadRequest, "the body does not have the type of the addressed resource")));
     }
     let mut after = before.clone();
     for attribute in representation.resource_type.def().attributes {
@@ -165,7 +165,7 @@ pub(super) fn addressed_resource<V: TreeView>(
 ) -> Result<Result<Resource, Refusal>, V::Error> {
     let Some(resource) = writer.tree().resource(path)? else { return Ok(Err(Refusal::not_found())) };
     if policy::has_hidden_rules(writer.scl, &resource.representation) {
-        let why = "this accessRight has rules that ETSI M2M cannot express; change it by oneM2M";
+        let why = "this accessRight has rules that ETSI M2M cannot express; change it through oneM2M";
         return Ok(Err(Refusal::new(StatusCode::Forbidden, why)));
     }
     let modified = resource.representation.datetime("lastModifiedTime");

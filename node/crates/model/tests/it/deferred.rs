@@ -163,7 +163,7 @@ fn what_an_entity_and_a_shard_may_keep_is_bounded() {
     let mut others = deferral("6", None);
     others.limits.shard = limits(2, 1_000);
     let refused = shard.apply(Operation::Defer(others));
-    assert!(refused.response.info.contains("lie together"), "{}", refused.response.info);
+    assert!(refused.response.info.contains("in this shard"), "{}", refused.response.info);
 }
 
 #[test]

@@ -154,7 +154,7 @@ fn what_came_before_is_not_stored_again() {
 fn a_taken_id_loses_no_instance_and_the_answer_says_so() {
     let mut shard = check("a@900=1\na@900=2", &["a@900=1", "ci2@900=2"]);
     let stored = shard.apply(notify("a@990=3 latest@990=4 ci-0000000000000001@990=5"));
-    assert_eq!(stored.response.info, "id: taken here, stored under another: a, latest, ci-0000000000000001");
+    assert_eq!(stored.response.info, "id: not available, stored under a generated id: a, latest, ci-0000000000000001");
     let all = kept(&shard);
     assert_eq!(all[2..], ["ci3@990=3", "ci4@990=4", "ci5@990=5"]);
 }
