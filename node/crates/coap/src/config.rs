@@ -15,7 +15,7 @@ use std::{
 const KEY_BYTES_MAX: usize = 64;
 const IDENTITY_BYTES_MAX: usize = 128;
 
-/// Listeners for CoAP, which also take devices of LwM2M. `[limits]` holds for them, too.
+/// Listeners for CoAP, which also serve LwM2M devices. `[limits]` applies to them too.
 #[derive(Clone, Debug, Deserialize, Serialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct Coap {
@@ -25,29 +25,32 @@ pub struct Coap {
     pub listen_tcp: Option<SocketAddr>,
     /// Listener for CoAP over DTLS with pre-shared keys; usually port 5684. Default: none.
     pub listen_dtls: Option<SocketAddr>,
-    /// The host at which devices reach these listeners; a bootstrap of LwM2M tells it to them. Default: that of `public_uri`.
+    /// The host at which devices reach these listeners, which LwM2M bootstrap sends to them. Default: the host of
+    /// `public_uri`.
     pub public_host: Option<String>,
     /// The largest block that is sent over UDP: a power of two from 16 to 1,024. Default 512.
     pub block_bytes: usize,
-    /// Limit of DTLS sessions; a further one ends the one that has been silent longest. Default 20,000.
+    /// Maximum number of DTLS sessions. A new session beyond it closes the longest idle one. Default 20,000.
     pub sessions_max: usize,
-    /// Time for which a device in queue mode listens after its last message. Default 93 s.
+    /// How long a device in queue mode stays awake after its last message. Default 93 s.
     pub awake_ms: u64,
-    /// Time for which the ports for UDP stay open when the edge stops, so that a balancer can lead their devices elsewhere. Default 0.
+    /// How long the UDP ports stay open when the edge stops, so that a load balancer can redirect devices. Default 0.
     pub linger_ms: u64,
-    /// A table of further resources of LwM2M, with their types and the containers that they fill. Default: none.
+    /// A CSV file of additional LwM2M resources, with their types and the containers that store their values. Default:
+    /// none.
     pub resources: Option<PathBuf>,
-    /// Entities that are known by their address at the plain listeners. Whoever can send from it is taken for them.
+    /// Entities that the plain listeners identify by source address. Anyone who can send from that address acts as the
+    /// entity.
     pub plain: Vec<EntityOfAddress>,
-    /// Pre-shared keys for DTLS, beside those that the cluster knows.
+    /// Pre-shared keys for DTLS, in addition to the keys stored in the cluster.
     pub keys: Vec<KeyEntry>,
 }
 
-/// An entity behind a plain listener.
+/// An entity that the plain listeners identify by its source address.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct EntityOfAddress {
-    /// The address from which it sends.
+    /// The entity's source address.
     pub source: IpAddr,
     /// The entity: a URI or a local path.
     pub entity: String,
@@ -72,7 +75,7 @@ impl Default for Coap {
 }
 
 impl Coap {
-    /// Returns true if it proves peers by their keys or their addresses, so that they need no other credentials.
+    /// Returns true if peers are authenticated by key or by address, so that they need no other credentials.
     pub fn knows_peers(&self) -> bool {
         self.listen_dtls.is_some() || !self.plain.is_empty()
     }
@@ -82,7 +85,7 @@ impl Coap {
         self.listen.or(self.listen_tcp).or(self.listen_dtls).is_some()
     }
 
-    /// Returns the owners of the keys in the settings and in the file of credentials, by their identities.
+    /// Returns the owners of the keys in the settings and in the credentials file, by identity.
     pub(crate) fn pre_shared_keys(
         &self,
         shared: &SharedConfig,
@@ -93,7 +96,7 @@ impl Coap {
         for entry in self.keys.iter().chain(further) {
             let owner = owner(entry).map_err(wrong)?;
             if owners.insert(owner.identity.clone(), owner).is_some() {
-                return Err(wrong("an identity has two keys"));
+                return Err(wrong("duplicate identity; each identity can have only one key"));
             }
         }
         Ok(owners)
@@ -106,11 +109,11 @@ impl Coap {
             if address.is_some_and(|address| address.ip().is_unspecified()) && !config.plaintext_anywhere {
                 return wrong(
                     setting,
-                    "plain CoAP on every address of the machine: name one, or set plaintext_anywhere = true",
+                    "plain CoAP would listen on all interfaces; specify one address, or set plaintext_anywhere = true",
                 );
             }
             if address.is_some() && !config.open && !config.plaintext_credentials && self.plain.is_empty() {
-                let why = "plain CoAP proves nobody: set coap.listen_dtls instead, [[coap.plain]], or plaintext_credentials = true";
+                let why = "plain CoAP does not authenticate peers; use coap.listen_dtls, add [[coap.plain]], or set plaintext_credentials = true";
                 return wrong(setting, why);
             }
         }
@@ -118,7 +121,7 @@ impl Coap {
             return wrong("coap.block_bytes", "must be 16, 32, 64, 128, 256, 512 or 1024");
         }
         if self.sessions_max == 0 {
-            return wrong("coap.sessions_max", "must be more than 0");
+            return wrong("coap.sessions_max", "must be greater than 0");
         }
         self.pre_shared_keys(config).map(drop)
     }
@@ -129,12 +132,12 @@ fn owner(entry: &KeyEntry) -> Result<PskOwner, &'static str> {
         (Some(text), None) => text.clone().into_bytes(),
         (None, Some(digits)) => HEXLOWER_PERMISSIVE
             .decode(digits.trim().as_bytes())
-            .map_err(|_| "key_hex is pairs of hexadecimal digits")?,
-        _ => return Err("each has either key or key_hex"),
+            .map_err(|_| "key_hex must consist of pairs of hexadecimal digits")?,
+        _ => return Err("each entry must have either key or key_hex"),
     };
     let identity = entry.identity.clone().into_bytes();
     if !(1..=KEY_BYTES_MAX).contains(&key.len()) || !(1..=IDENTITY_BYTES_MAX).contains(&identity.len()) {
-        return Err("a key has 1 to 64 octets, and its identity 1 to 128");
+        return Err("a key must be 1 to 64 bytes long, and its identity 1 to 128 bytes");
     }
     Ok(PskOwner { identity, key: key.into(), entity: entry.entity.clone(), origin: None })
 }

@@ -16,11 +16,11 @@ pub(crate) struct CoapMetrics {
 
 impl ProtocolMetrics for CoapMetrics {
     fn write(&self, page: &mut Page<'_>) -> fmt::Result {
-        page.counts("edge_coap_messages", "Messages of CoAP, by result.", "result", self.messages.all())?;
-        page.gauge("edge_coap_sessions", "Sessions of DTLS.", self.sessions.get())?;
+        page.counts("edge_coap_messages", "CoAP messages, by result.", "result", self.messages.all())?;
+        page.gauge("edge_coap_sessions", "Open DTLS sessions.", self.sessions.get())?;
         page.counter(
             "edge_coap_handshakes_refused",
-            "Handshakes of DTLS that failed.",
+            "Failed DTLS handshakes.",
             self.handshakes_refused.get(),
         )
     }

@@ -1,12 +1,12 @@
 //! The CoAP binding (TS 102 921 Annex D, oneM2M TS-0008): UDP, DTLS with pre-shared keys, and TCP
 //! (docs/standard/bindings.md 8).
 //!
-//! In reading order: [`Message`] and [`option`] are the format. A [`Link`] is the way to one peer, over which requests are
-//! sent. The [`Server`] answers requests by a [`Service`], once each and block by block; `udp`, [`DtlsListener`] and `tcp` bring
-//! them. [`mapping`] translates them to and from HTTP, so that both bindings have the same rules.
+//! In reading order: [`Message`] and [`option`] define the format. A [`Link`] sends requests to one peer. The
+//! [`Server`] deduplicates requests, handles block-wise transfers and calls a [`Service`]; `udp`, [`DtlsListener`] and
+//! `tcp` are its transports. [`mapping`] translates to and from HTTP, so that both bindings have the same rules.
 //!
-//! Invariants: a source that has not proved its address gets at most [`UNPROVED_BYTES_MAX`] octets for a message; every table
-//! is bounded; no input causes a panic.
+//! Invariants: a source whose address is not verified gets at most [`UNPROVED_BYTES_MAX`] bytes per message; every
+//! table is bounded; no input causes a panic.
 
 mod answer;
 mod frame;

@@ -1,7 +1,7 @@
-//! Devices and applications that speak CoAP, and devices of LwM2M at the same ports (docs/coap.md).
+//! The listeners for CoAP devices and applications, which LwM2M devices share (docs/coap.md).
 //!
-//! `keys` and `identity` know who asks, `tree` answers as the listeners of HTTP do, and `observe` keeps observers up to date.
-//! `management` passes the requests of managed devices on.
+//! `keys` and `identity` authenticate peers, `tree` handles requests as the HTTP listeners do, and `observe` notifies
+//! observers. `management` forwards the requests of managed devices.
 
 mod identity;
 mod keys;
@@ -45,9 +45,9 @@ use tree::Tree;
 /// Timeout for the acknowledgement of data sent over TCP. By default the kernel retransmits for about 15 minutes, during which a
 /// vanished observer keeps its connection and its subscription.
 const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(120);
-/// The kernel's buffer for datagrams that wait, unless its own limit (`net.core.rmem_max`) is lower.
+/// The requested size of the kernel's receive buffer, which `net.core.rmem_max` caps.
 const RECEIVE_BUFFER_BYTES: usize = 4 << 20;
-/// Blocks may take this part of `limits.bodies_bytes_max`, beside the bodies themselves.
+/// Buffered blocks may use `limits.bodies_bytes_max` divided by this number, in addition to the bodies themselves.
 const BLOCKS_SHARE: usize = 4;
 
 /// The listeners of `[coap]`.
@@ -68,7 +68,7 @@ struct DatagramPort {
     socket: Arc<UdpSocket>,
 }
 
-/// Answers requests once the cluster is known. Until then devices get silence, and repeat them.
+/// Handles requests once the edge has found the cluster. Until then requests are dropped, and devices retransmit them.
 struct Door {
     management: Arc<dyn Management>,
     services: OnceOpen<Arc<Services>>,
@@ -80,7 +80,7 @@ struct Services {
     management: Box<dyn ManagementServer>,
 }
 
-/// Does the jobs of nodes for peers whose way is known here.
+/// Executes the nodes' delivery jobs for peers that this edge can reach.
 struct Jobs {
     services: Arc<Services>,
     /// For observers over plain UDP whose edge is gone.
@@ -107,8 +107,8 @@ impl CoapListeners {
         })
     }
 
-    /// Keeps the ports for UDP open after the stop. A balancer sends to them until it learns that the edge is not ready, and some
-    /// devices give up for good at a closed port.
+    /// Keeps the UDP ports open after shutdown starts. A load balancer sends to them until it learns that the edge is
+    /// not ready, and some devices stop retrying when they find a port closed.
     fn linger(&self, edge: &EdgeContext, tasks: &mut JoinSet<()>) {
         let time = millis(self.settings.linger_ms);
         for port in self.udp.iter().chain(&self.dtls) {
@@ -128,7 +128,7 @@ impl DatagramPort {
         let Some(address) = address else { return Ok(None) };
         let bind = || -> io::Result<DatagramPort> {
             let socket = Socket::new(Domain::for_address(address), Type::DGRAM, None)?;
-            // Otherwise it gets the datagrams of every multicast group that the machine is in.
+            // Otherwise the socket receives the datagrams of every multicast group that the machine has joined.
             if address.is_ipv4() {
                 socket.set_multicast_all_v4(false)?
             } else {
@@ -160,7 +160,7 @@ impl Inbound for CoapListeners {
             return Ok(());
         }
         for DatagramPort { setting, address, .. } in self.udp.iter().chain(&self.dtls) {
-            info!(%address, "{setting} takes CoAP");
+            info!(%address, "{setting} accepts CoAP");
         }
         let limits = Limits {
             block_bytes: settings.block_bytes,
@@ -213,14 +213,14 @@ impl Inbound for CoapListeners {
             let end = async {
                 stop.cancelled().await;
                 if timeout(drain_timeout, server.drain()).await.is_err() {
-                    debug!("requests of CoAP were still in flight when the edge stopped");
+                    debug!("CoAP requests were still in flight when the edge stopped");
                 }
             };
             tokio::select! {
                 _ = async { tokio::join!(plain, secure, server.sweep()) } => {}
                 () = end => {}
             }
-            // Otherwise devices need minutes to notice that they have to shake hands with another edge.
+            // Otherwise devices need minutes to notice that they must start a handshake with another edge.
             dtls.iter().for_each(|listener| listener.close_sessions(|_| true));
         });
         Ok(())
@@ -246,7 +246,7 @@ impl Inbound for CoapListeners {
 }
 
 fn serve_tcp(port: Port, server: &Arc<Server>, edge: &EdgeContext, tasks: &mut JoinSet<()>) {
-    info!(address = %port.address, "{} takes CoAP", port.setting);
+    info!(address = %port.address, "{} accepts CoAP", port.setting);
     let acceptor = banyan_net::Acceptor { handshakes_per_second: 0, ..edge.acceptor() };
     let channel = edge.metrics.with_connection_counters(port.setting, Arc::new(Plain) as Arc<dyn Channel>);
     let server = Arc::clone(server);
@@ -258,11 +258,11 @@ fn serve_tcp(port: Port, server: &Arc<Server>, edge: &EdgeContext, tasks: &mut J
             let stop = stop.clone();
             async move {
                 if let Err(failure) = SockRef::from(&socket).set_tcp_user_timeout(Some(UNACKNOWLEDGED_MAX)) {
-                    debug!(%address, %failure, "TCP_USER_TIMEOUT could not be set");
+                    debug!(%address, %failure, "failed to set TCP_USER_TIMEOUT");
                 }
                 match channel.accept(socket, address).await {
                     Ok((stream, _)) => server.serve_connection(stream, address, half_open, &stop).await,
-                    Err(failure) => debug!(%address, %failure, "a connection was not taken"),
+                    Err(failure) => debug!(%address, %failure, "failed to accept a CoAP connection"),
                 }
             }
         };
@@ -309,12 +309,12 @@ impl Service for Door {
     }
 }
 
-/// Returns `None` if the cluster cannot tell now; the device then retransmits its message.
+/// Returns `None` if the lookup fails; the device then retransmits its message.
 async fn is_removed(tree: &Tree, link: &Link) -> Option<bool> {
     let result = tree.is_removed(link).await;
     result
         .inspect_err(
-            |error| warn!(source = %link.address(), %error, "the status of a device could not be looked up"),
+            |error| warn!(source = %link.address(), %error, "failed to look up the status of a device"),
         )
         .ok()
 }

@@ -4,9 +4,9 @@ use super::Message;
 
 /// A response of any length.
 pub struct Answer {
-    /// Its code, options and payload.
+    /// The code, options and payload.
     pub message: Message,
-    /// Called once the response is on its way, or acknowledged if it was a separate one.
+    /// Called once the response has been sent or, for a separate response, acknowledged.
     pub on_sent: Option<Box<dyn FnOnce() + Send>>,
 }
 

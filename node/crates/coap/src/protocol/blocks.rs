@@ -1,7 +1,7 @@
-//! Requests and answers of peers that take several blocks (RFC 7959).
+//! Block-wise transfers of incoming requests and their responses (RFC 7959).
 //!
-//! An upload is collected at one edge, and an answer is kept there for its further blocks. Another edge refuses the rest of the
-//! upload, and makes the answer anew: its ETag tells whether it is still the same.
+//! One edge reassembles an upload, and caches a response for its later blocks. Another edge rejects the rest of the
+//! upload, and regenerates the response; the ETag shows whether the response has changed.
 
 use super::{Code, Message, mapping::entity_tag, option};
 use banyan_net::{Budget, Share};
@@ -11,17 +11,18 @@ use parking_lot::Mutex;
 use std::{num::NonZeroUsize, time::Duration};
 use tokio::time::Instant;
 
-/// Limit of uploads, and of answers, that are kept; a further one takes the place of the one that has waited longest.
+/// Maximum number of stored uploads, and of cached responses. A new one evicts the least recently used.
 const TRANSFERS_MAX: NonZeroUsize = NonZeroUsize::new(10_000).expect("more than 0");
-/// Time for which a transfer waits for its next block: all repetitions of a message take 93 s.
+/// How long a transfer waits for its next block. All retransmissions of a message take 93 s.
 const KEPT_FOR: Duration = Duration::from_secs(100);
-/// Room for options beside a block of 1,024 octets: with its header and that of DTLS a message has at most 1,152 (RFC 7252 4.6).
+/// Space for options next to a 1,024-byte block. With the CoAP and DTLS headers, a message has at most 1,152 bytes (RFC
+/// 7252 4.6).
 const OPTION_BYTES_MAX: usize = 48;
 
 /// The value of a Block1 or Block2 option.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Block {
-    /// Position of its first octet, a multiple of its size.
+    /// The offset of the block's first byte, a multiple of `size`.
     pub offset: usize,
     /// A power of two from 16 to 1,024.
     pub size: usize,
@@ -33,12 +34,12 @@ impl Block {
     /// Reads an option of a message.
     pub fn of(message: &Message, number: u16) -> Option<Block> {
         let value = message.number(number).filter(|value| *value < 1 << 24)? as usize;
-        // 7 stands for several blocks of 1,024 octets in one message of TCP.
+        // The value 7 means several 1,024-byte blocks in one TCP message.
         let size = 16 << (value & 7).min(6);
         Some(Block { offset: (value >> 4) * size, size, has_more: value & 8 != 0 })
     }
 
-    /// Sets it as an option of a message.
+    /// Sets this block as an option of a message.
     pub fn write(self, number: u16, message: &mut Message) {
         let value = (self.offset / self.size) << 4
             | usize::from(self.has_more) << 3
@@ -46,7 +47,7 @@ impl Block {
         message.set_number(number, u32::try_from(value).unwrap_or(u32::MAX));
     }
 
-    /// Returns this block of an answer; `has_more` does not count.
+    /// Returns this block of a response. `has_more` is ignored.
     pub fn cut(mut self, answer: &Message) -> Message {
         self.size = fitting_size(self.size, answer);
         let length = answer.payload.len();
@@ -54,7 +55,7 @@ impl Block {
             return answer.clone();
         }
         if self.offset >= length {
-            return Message::diagnostic(Code::BAD_OPTION, "Block2: beyond the end");
+            return Message::diagnostic(Code::BAD_OPTION, "Block2: the block is past the end of the response");
         }
         let end = length.min(self.offset + self.size);
         let mut part = answer.clone();
@@ -69,16 +70,16 @@ impl Block {
     }
 }
 
-/// The next step for a message with a request.
+/// The next step for a request message.
 #[derive(PartialEq, Eq, Debug)]
 pub enum Step {
-    /// The request is complete, and is carried out.
+    /// The request is complete and can be executed.
     CarryOut(Message),
-    /// The message is answered like this.
+    /// The server sends this reply.
     Reply(Message),
 }
 
-/// The transfers of all peers. Each has a key that stands for the peer and the options of its request.
+/// The transfers of all peers. The key of a transfer identifies the peer and the options of its request.
 pub struct Blocks {
     uploads: Transfers<BytesMut>,
     answers: Transfers<Message>,
@@ -95,22 +96,22 @@ struct Transfer<T> {
 }
 
 impl Blocks {
-    /// Creates the tables. What they hold counts towards the budget.
+    /// Creates empty tables, whose contents count against `budget`.
     pub fn new(budget: Budget, body_bytes_max: usize) -> Blocks {
         let uploads = Mutex::new(LruCache::sparse(TRANSFERS_MAX));
         Blocks { uploads, answers: Mutex::new(LruCache::sparse(TRANSFERS_MAX)), budget, body_bytes_max }
     }
 
-    /// Takes a message. `size`: the largest block that the peer shall get.
+    /// Processes a request message. `size` is the largest block to send to the peer.
     pub fn receive(&self, key: u64, request: &Message, size: usize) -> Step {
         if let Some(block) = wanted_block(request, size).filter(|block| block.offset > 0) {
             if let Some(answer) = self.answers.lock().get_mut(&key) {
                 answer.last_used = Instant::now();
                 return Step::Reply(block.cut(&answer.content));
             }
-            // Only a GET may be carried out again.
+            // Only a GET is safe to execute again.
             if request.code != Code::GET {
-                return Step::Reply(Message::diagnostic(Code::INCOMPLETE, "Block2: this answer is not here"));
+                return Step::Reply(Message::diagnostic(Code::INCOMPLETE, "Block2: the response is not cached on this edge"));
             }
         }
         match Block::of(request, option::BLOCK1) {
@@ -120,7 +121,7 @@ impl Blocks {
         }
     }
 
-    /// Returns the message that begins the answer to a request, or the block that it asks for, and keeps the rest.
+    /// Returns the first or the requested block of a response, and caches the response for later blocks.
     pub fn answer(&self, key: u64, request: &Message, mut answer: Message, size: usize) -> Message {
         let block = wanted_block(request, size).unwrap_or(Block { offset: 0, size, has_more: false });
         if answer.payload.len() > fitting_size(block.size, &answer) && answer.code.is_success() {
@@ -140,7 +141,7 @@ impl Blocks {
         reply
     }
 
-    /// Forgets the transfers that have waited too long.
+    /// Removes expired transfers.
     pub(super) fn sweep(&self) {
         sweep(&self.uploads);
         sweep(&self.answers);
@@ -148,15 +149,15 @@ impl Blocks {
 
     fn collect(&self, key: u64, request: &Message, block: Block) -> Step {
         let refuse = |code, why: &str| Step::Reply(Message::diagnostic(code, why));
-        // Block 0 begins an upload again.
+        // Block 0 restarts an upload.
         let earlier = self.uploads.lock().pop(&key).filter(|_| block.offset > 0);
         let (mut body, mut share) = earlier.map(|upload| (upload.content, upload.share)).unwrap_or_default();
         if block.offset > body.len() {
-            return refuse(Code::INCOMPLETE, "Block1: earlier blocks are missing; begin again");
+            return refuse(Code::INCOMPLETE, "Block1: earlier blocks are missing; restart the upload");
         }
         let length = request.payload.len();
         if block.has_more && (length == 0 || !length.is_multiple_of(block.size)) {
-            return refuse(Code::BAD_REQUEST, "Block1: the payload does not have the size of the block");
+            return refuse(Code::BAD_REQUEST, "Block1: the payload length does not match the block size");
         }
         let announced = request.number(option::SIZE1).unwrap_or(0) as usize;
         if announced.max(block.offset + length) > self.body_bytes_max {
@@ -165,7 +166,7 @@ impl Blocks {
         if let Err(refusal) = self.budget.grow(&mut share, block.offset + length) {
             return refuse(Code::SERVICE_UNAVAILABLE, &refusal.info);
         }
-        // A peer that changes to smaller blocks sends a part again.
+        // A peer that switches to smaller blocks resends part of the body.
         body.truncate(block.offset);
         body.extend_from_slice(&request.payload);
         if !block.has_more {
@@ -181,21 +182,21 @@ impl Blocks {
 
     fn too_large(&self) -> Message {
         let mut reply =
-            Message::diagnostic(Code::TOO_LARGE, format!("body: more than {} octets", self.body_bytes_max));
+            Message::diagnostic(Code::TOO_LARGE, format!("body: larger than {} bytes", self.body_bytes_max));
         reply.set_number(option::SIZE1, u32::try_from(self.body_bytes_max).unwrap_or(u32::MAX));
         reply
     }
 }
 
-/// Returns `size`, or less if such a block does not fit beside the options of its message.
+/// Returns `size`, or less if a block of that size does not fit together with the message's options.
 pub(super) fn fitting_size(size: usize, message: &Message) -> usize {
-    // Each block may get an ETag, which must not change its size.
+    // Any block may get an ETag, which must not change the block size.
     let options = message.options().filter(|(number, _)| *number != option::ETAG);
     let option_bytes: usize = options.map(|(_, value)| value.len() + 2).sum();
     if option_bytes > OPTION_BYTES_MAX { size.min(512) } else { size }
 }
 
-/// Returns the block that a request asks for, in a size of at most `size`.
+/// Returns the requested block, with its size capped at `size`.
 fn wanted_block(request: &Message, size: usize) -> Option<Block> {
     Block::of(request, option::BLOCK2).map(|block| Block { size: block.size.min(size), ..block })
 }
@@ -222,7 +223,7 @@ mod tests {
         message
     }
 
-    /// Sends blocks of 16 octets, and returns what becomes of each.
+    /// Sends 16-byte blocks, and returns the result of each.
     fn upload(blocks: &Blocks, parts: &[(usize, bool)]) -> String {
         let step = |(number, has_more): &(usize, bool)| match blocks.receive(
             1,
@@ -236,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn an_upload_is_whole_or_refused() {
+    fn an_upload_is_complete_or_rejected() {
         for (parts, expected) in [
             (&[(0, true), (1, true), (2, false)][..], "2.31 2.31 [0, 1, 2]"),
             (&[(0, true), (2, false)], "2.31 4.08"),
@@ -249,7 +250,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_upload_that_is_never_finished_gives_its_memory_back() {
+    async fn an_abandoned_upload_releases_its_memory() {
         let blocks = Blocks::new(Budget::new(1_024), 64);
         let other_peer = || blocks.receive(2, &part(0, 16, true, 16), 512);
         assert_eq!(upload(&blocks, &[(0, true)]), "2.31");
@@ -275,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_is_not_carried_out_again_for_a_block_of_its_answer() {
+    fn a_write_is_not_executed_again_for_a_block_of_its_response() {
         let blocks = Blocks::new(Budget::new(1 << 20), 64);
         let mut request = Message::new(Code::POST);
         let first = blocks.answer(1, &request, Message::diagnostic(Code::CREATED, "x".repeat(20)), 16);

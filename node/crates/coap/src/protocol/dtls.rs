@@ -1,8 +1,8 @@
 //! CoAP over DTLS 1.2 with pre-shared keys (docs/decisions/0082-coap-is-translated-to-http.md).
 //!
-//! A ClientHello is answered by one short HelloVerifyRequest, without any state. A new handshake runs beside the session of its
-//! address, and replaces it when it is complete (RFC 6347 4.2.8). A record from an unknown port is tried on some sessions of the
-//! same IP address, because a NAT changes ports.
+//! The listener responds to a ClientHello statelessly, with one short HelloVerifyRequest. A new handshake runs
+//! alongside the existing session of its address, and replaces that session on completion (RFC 6347 4.2.8). Because a
+//! NAT can change ports, a record from an unknown port is tried against some sessions of the same IP address.
 
 mod handshake;
 mod hello;
@@ -37,15 +37,16 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-/// Limit of handshakes in progress; each takes about 50 KiB.
+/// Maximum number of handshakes in progress. Each uses about 50 KiB.
 const HANDSHAKES_MAX: usize = 2_048;
-/// Limit of datagrams that wait for one of them.
+/// Maximum number of datagrams queued for one handshake.
 const WAITING_MAX: usize = 8;
-/// Time limit for a handshake: some radios need ten seconds for a round trip.
+/// Handshake timeout. Some radio links need ten seconds for a round trip.
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(60);
-/// Time after which a silent session is forgotten.
+/// Idle timeout of a session.
 const SILENCE_MAX: Duration = Duration::from_secs(2 * 24 * 3_600);
-/// Number of sessions on which a record from an unknown port is tried, and how many of their records may have been lost.
+/// The number of sessions against which a record from an unknown port is tried, and how many of their records may have
+/// been lost.
 const CANDIDATES_MAX: usize = 16;
 const LOST_MAX: u64 = 64;
 /// When the listener is full, an identity with more than one in this many sessions loses its own sessions first.
@@ -53,37 +54,37 @@ const IDENTITY_SHARE: usize = 4;
 /// Interval at which the sessions of expired keys are closed.
 const SWEEP_EVERY: Duration = Duration::from_secs(1);
 
-/// The future of a look-up: the owner, `None` for an unknown identity, or the reason why that is not known now.
+/// The future of a key lookup: the owner, `None` for an unknown identity, or the reason why the lookup failed.
 pub type KeyFuture<'a> = BoxFuture<'a, Result<Option<PskOwner>, String>>;
 
-/// Knows the keys of a listener.
+/// The source of a listener's keys.
 pub trait PskLookup: Send + Sync + 'static {
-    /// Looks up an identity that a peer has named.
+    /// Looks up the identity that a peer has presented.
     fn find<'a>(&'a self, identity: &'a [u8], peer: SocketAddr) -> KeyFuture<'a>;
 
-    /// Hears why a handshake does not succeed. The identity is empty if the peer has not got that far.
+    /// Reports why a handshake failed. `identity` is empty if the peer has not sent one yet.
     fn refused(&self, identity: &[u8], peer: SocketAddr, why: &str);
 
-    /// Reports that a peer has proved its key.
+    /// Reports that a peer has authenticated with its key.
     fn accepted(&self, owner: &PskOwner, peer: SocketAddr) {
         let _ = (owner, peer);
     }
 
-    /// Counts a handshake of a peer that has proved its address. Returns false if the peer is above a rate limit; it then gets no
-    /// response, and retransmits its ClientHello.
+    /// Counts a handshake from a verified address. Returns false if the peer exceeds a rate limit; the peer then gets
+    /// no response and retransmits its ClientHello.
     fn admits(&self, peer: SocketAddr) -> bool {
         let _ = peer;
         true
     }
 }
 
-/// A port for DTLS, with its sessions.
+/// A DTLS port with its sessions.
 pub struct DtlsListener {
     socket: DatagramSocket,
     context: Context,
     keys: Arc<dyn PskLookup>,
     cookies: Challenges,
-    /// Limits handshakes and searches for a session, for each network.
+    /// Per-network rate limits for handshakes and session searches.
     rates: Option<Rates>,
     sessions_max: usize,
     gauge: Gauge,
@@ -94,16 +95,16 @@ pub struct DtlsListener {
 
 struct Peers {
     sessions: LruCache<SocketAddr, Arc<Session>>,
-    /// The keys of `sessions`, in which those of one IP address are neighbours.
+    /// The keys of `sessions`, sorted so that the ports of one IP address are adjacent.
     addresses: BTreeSet<SocketAddr>,
     /// The number of entries in `sessions` for each identity.
     counts: HashMap<Vec<u8>, usize>,
-    /// The random number of each ClientHello, and the way to its handshake.
+    /// The random value of each ClientHello, and the channel to its handshake task.
     handshakes: HashMap<SocketAddr, (Vec<u8>, mpsc::Sender<Bytes>)>,
 }
 
 impl DtlsListener {
-    /// Creates a listener. Beyond `sessions_max` the session that has been silent longest ends. `gauge` counts the sessions.
+    /// Creates a listener. Above `sessions_max`, the longest idle session is closed. `gauge` counts the sessions.
     ///
     /// # Errors
     /// [`PskError`].
@@ -133,7 +134,7 @@ impl DtlsListener {
         }))
     }
 
-    /// Takes datagrams, until it is dropped.
+    /// Receives datagrams until the future is dropped.
     pub async fn serve(self: &Arc<Self>, server: &Arc<Server>) {
         let receiving = udp::receive_all(&self.socket, |datagram, path| self.receive(server, datagram, path));
         tokio::join!(receiving, self.sweep());
@@ -144,7 +145,7 @@ impl DtlsListener {
         self.peers.lock().sessions.iter().map(|(_, session)| session.owner.clone()).collect()
     }
 
-    /// Ends the sessions of some owners. Handshakes that already have their key look it up again.
+    /// Closes the sessions of the matching owners. Handshakes that already have their key look it up again.
     pub fn close_sessions(&self, is_meant: impl Fn(&PskOwner) -> bool) {
         let peers = self.peers.lock();
         self.revocations.fetch_add(1, Ordering::AcqRel);
@@ -213,7 +214,8 @@ impl DtlsListener {
         }
     }
 
-    /// Returns the sessions at other ports of an IP address whose next record may have this sequence, the likeliest first.
+    /// Returns the sessions on other ports of the same IP address whose next record could have this sequence number,
+    /// most likely first.
     fn candidates(
         &self,
         source: SocketAddr,
@@ -241,12 +243,12 @@ impl DtlsListener {
     fn greet(self: &Arc<Self>, hello: &ClientHello<'_>, datagram: Bytes, path: DatagramPath) {
         let source = path.peer;
         if !self.cookies.is_right(source, hello.random(), hello.cookie) {
-            // Never limited: some devices do not repeat their first message.
+            // Never rate-limited, because some devices do not retransmit their first message.
             let request = hello.verify_request(self.cookies.of(source, hello.random()));
             return self.socket.send_or_drop(&request, path);
         }
         let mut peers = self.peers.lock();
-        // A running handshake repeats its answer by itself.
+        // A running handshake retransmits its own response.
         let is_running = peers.handshakes.get(&source).is_some_and(|(random, _)| random == hello.random());
         if is_running
             || peers.handshakes.len() >= HANDSHAKES_MAX
@@ -256,7 +258,7 @@ impl DtlsListener {
             return;
         }
         let (sender, receiver) = mpsc::channel(WAITING_MAX);
-        sender.try_send(datagram).expect("a new channel has room");
+        sender.try_send(datagram).expect("a new channel is not full");
         peers.handshakes.insert(source, (hello.random().to_vec(), sender));
         tokio::spawn(Arc::clone(self).shake_hands(path, hello.prelude(), receiver));
     }
@@ -270,7 +272,7 @@ impl DtlsListener {
         let address = path.peer;
         let handshake = async { Handshake::new(&self, path, prelude)?.finish(&mut datagrams).await };
         let result =
-            timeout(HANDSHAKE_WITHIN, handshake).await.unwrap_or_else(|_| Err("it took too long".to_owned()));
+            timeout(HANDSHAKE_WITHIN, handshake).await.unwrap_or_else(|_| Err("the handshake timed out".to_owned()));
         drop(datagrams);
         let mut peers = self.peers.lock();
         if peers.handshakes.get(&address).is_some_and(|(_, sender)| sender.is_closed()) {
@@ -278,7 +280,7 @@ impl DtlsListener {
         }
         let (stream, owner, revocations) = match result {
             Ok(parts) => parts,
-            Err(why) => return tracing::debug!(%address, why, "handshake failed"),
+            Err(why) => return tracing::debug!(%address, why, "DTLS handshake failed"),
         };
         let may_be_revoked = revocations != self.revocations.load(Ordering::Acquire);
         let session = Arc::new(Session::new(stream, owner, self.socket.clone(), path, self.gauge.clone()));
@@ -312,7 +314,7 @@ impl Peers {
         Some(session)
     }
 
-    /// Returns the address of the longest silent session among the identities that have more than `share` sessions.
+    /// Returns the address of the longest idle session among the identities that have more than `share` sessions.
     fn oldest_above(&self, share: usize) -> Option<SocketAddr> {
         // Usually most identities have one session, and nothing has to be searched.
         if self.counts.len() + share > self.sessions.len() {
@@ -326,7 +328,7 @@ impl Peers {
         None
     }
 
-    /// Ends the sessions that have been silent longest, while there are too many or they are too old.
+    /// Closes the longest idle sessions while there are too many or their idle timeout has expired.
     fn trim(&mut self, sessions_max: usize) {
         while self.sessions.len() > sessions_max
             && let Some(address) = self.oldest_above(sessions_max.div_ceil(IDENTITY_SHARE))

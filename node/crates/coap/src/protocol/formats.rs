@@ -25,7 +25,7 @@ const FORMATS: [(u32, &str); 18] = [
     (11_542, "application/vnd.oma.lwm2m+tlv"),
     (11_543, "application/vnd.oma.lwm2m+json"),
 ];
-/// The media type of any other format, before its number (RFC 8075 6.2).
+/// The media type prefix for any other format; the format's number follows (RFC 8075 6.2).
 const OTHER: &str = "application/coap-payload;cf=";
 
 pub(super) fn media_type(format: u32) -> String {

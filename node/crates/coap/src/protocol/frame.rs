@@ -1,16 +1,16 @@
-//! The form of a message in a stream of TCP (RFC 8323 3.2).
+//! Message framing over TCP (RFC 8323 3.2).
 
 use super::{Code, FormatError, Message};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-/// For each nibble above 12: the number of octets that extend the length, and what is added to them.
+/// For each nibble above 12: the size of the extended length in bytes, and the base that is added to it.
 const EXTENSIONS: [(usize, u64); 3] = [(1, 13), (2, 269), (4, 65_805)];
 
 impl Message {
-    /// Takes the next message from the beginning of a stream; `None` while it is incomplete.
+    /// Removes the next message from the start of a stream. Returns `None` while the message is incomplete.
     ///
     /// # Errors
-    /// It is malformed, or longer than `bytes_max`. The stream cannot go on.
+    /// The message is malformed or longer than `bytes_max`. The stream cannot continue.
     pub fn from_stream(stream: &mut BytesMut, bytes_max: usize) -> Result<Option<Message>, FormatError> {
         const MALFORMED: FormatError = FormatError { confirmable_id: None };
         let Some(&first) = stream.first() else { return Ok(None) };
@@ -32,7 +32,7 @@ impl Message {
         Message::after_header(code, token_length, rest).map(Some).ok_or(MALFORMED)
     }
 
-    /// Returns it as a part of a stream.
+    /// Encodes the message as a TCP frame.
     pub fn to_frame(&self) -> Bytes {
         let mut rest = Vec::new();
         self.write_after_token(&mut rest);

@@ -1,4 +1,4 @@
-//! The way to one peer, whatever the transport: confirmable messages with their repetitions, and requests with their responses
+//! A link to one peer over any transport: confirmable messages with retransmission, and requests with their responses
 //! (RFC 7252 4.2, 5.3).
 
 use super::{
@@ -21,16 +21,16 @@ use tokio::{sync::oneshot, time::timeout};
 
 const ACK_TIMEOUT: Duration = Duration::from_secs(2);
 const TRANSMISSIONS: usize = 5;
-/// The part of the octets for an unproved address that a message of ours may take, with its repetitions. The rest is for the
-/// answer to the request that has caused it.
+/// The part of the byte allowance for an unverified address that an outgoing message may use, including
+/// retransmissions. The rest is reserved for the response to the request that caused the message.
 const UNPROVED_SHARE: usize = 84;
-/// A Reset repeats the 16 bits of a ping's id, so two make a proof that nobody guesses.
+/// A Reset echoes the 16-bit id of a ping, so two pings give a proof that is infeasible to guess.
 const PINGS: usize = 2;
 const PING_TRANSMISSIONS: usize = 4;
-/// A ping is repeated sooner than a message: libcoap answers only one in a quarter of a second.
+/// A ping is retransmitted sooner than other messages, because libcoap responds to only one ping per 250 ms.
 const PING_TIMEOUT: Duration = Duration::from_millis(400);
 
-/// The way to one peer; cheap to clone.
+/// A link to one peer. Cheap to clone.
 #[derive(Clone)]
 pub struct Link {
     pub(super) endpoint: Arc<Endpoint>,
@@ -44,19 +44,19 @@ pub(super) enum Route {
     Tcp(Arc<Connection>),
 }
 
-/// Tells peers apart.
+/// Identifies a peer.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) enum LinkId {
     Address(SocketAddr),
     Session(u64),
 }
 
-/// Our end of all links: the messages that wait for an answer.
+/// The local end of all links, with the messages that await a response.
 pub(super) struct Endpoint {
     acknowledgements: Waiters<(LinkId, u16)>,
-    /// By token. Over plain UDP the response may come from another port, so the key has no address.
+    /// Keyed by token. Over plain UDP the response may come from another port, so the key has no address.
     responses: Waiters<(Option<u64>, Bytes)>,
-    /// The next message ids. Peers share these counters, so that none needs an entry of its own.
+    /// The next message ids. Peers share these counters, so that no per-peer state is needed.
     ids: Box<[AtomicU16]>,
     pub(super) hasher: RandomState,
     pub(super) proofs: Proofs,
@@ -64,7 +64,7 @@ pub(super) struct Endpoint {
 
 type Waiters<K> = Mutex<HashMap<K, oneshot::Sender<Message>>>;
 
-/// Removes a waiter when it gives up.
+/// Removes a waiter on drop.
 struct WaiterGuard<'a, K: Hash + Eq>(&'a Waiters<K>, K);
 
 impl<K: Hash + Eq> Drop for WaiterGuard<'_, K> {
@@ -100,7 +100,7 @@ impl Endpoint {
 }
 
 impl Link {
-    /// Returns the present address of the peer.
+    /// Returns the peer's current address.
     pub fn address(&self) -> SocketAddr {
         match &self.route {
             Route::Udp { path, .. } => path.peer,
@@ -117,7 +117,7 @@ impl Link {
         }
     }
 
-    /// Returns the number of its session or connection; `None` over plain UDP.
+    /// Returns the number of the link's session or connection, or `None` over plain UDP.
     pub fn session(&self) -> Option<u64> {
         match &self.route {
             Route::Udp { .. } => None,
@@ -131,7 +131,7 @@ impl Link {
         matches!(self.route, Route::Tcp(_))
     }
 
-    /// Returns true once its session or connection has ended.
+    /// Returns true once the link's session or connection is closed.
     pub fn is_closed(&self) -> bool {
         match &self.route {
             Route::Udp { .. } => false,
@@ -140,7 +140,7 @@ impl Link {
         }
     }
 
-    /// Ends its session or connection.
+    /// Closes the link's session or connection.
     pub fn close(&self) {
         match &self.route {
             Route::Udp { .. } => {}
@@ -172,7 +172,7 @@ impl Link {
         }
     }
 
-    /// Sends a request in one message, and returns its response. It gets a random token unless it has one.
+    /// Sends a request in one message, and returns the response. A request without a token gets a random one.
     ///
     /// # Errors
     /// [`LinkError`].
@@ -196,13 +196,13 @@ impl Link {
             if acknowledgement.code == Code::EMPTY {
                 return response.await.map_err(|_| LinkError::Closed);
             }
-            // Some devices leave the token out of an error, and some send such an error right after their response.
+            // Some devices omit the token from an error, and some send such an error right after their response.
             Ok(response.try_recv().unwrap_or(acknowledgement))
         };
         timeout(limit, exchange).await.unwrap_or(Err(LinkError::Silent))
     }
 
-    /// Has the peer prove its address by answering pings, unless it has done so. The returned link never asks again.
+    /// Verifies the peer's address with pings, unless it is already verified. The returned link stays verified.
     ///
     /// # Errors
     /// [`LinkError::Silent`].
@@ -267,7 +267,7 @@ impl Link {
         }
     }
 
-    /// Passes an acknowledgement, a Reset or a response to whoever waits for it. Returns false if nobody does.
+    /// Passes an acknowledgement, a Reset or a response to its waiter. Returns false if there is no waiter.
     pub(super) fn take_answer(&self, message: &Message) -> bool {
         let Endpoint { acknowledgements, responses, .. } = &*self.endpoint;
         let is_response = message.code.is_response()
@@ -277,7 +277,7 @@ impl Link {
         is_response || is_acknowledgement
     }
 
-    /// Sends a confirmable message at growing intervals, until its acknowledgement or a Reset comes.
+    /// Sends a confirmable message with exponential backoff until an acknowledgement or a Reset arrives.
     async fn repeat(
         &self,
         message: &Message,

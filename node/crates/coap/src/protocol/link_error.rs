@@ -1,18 +1,18 @@
 //! The errors of all transports.
 
-/// The reason why a message has no answer.
+/// The reason why a message got no response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum LinkError {
-    /// Nothing came back.
-    #[error("no answer")]
+    /// The peer did not respond.
+    #[error("no response")]
     Silent,
     /// The peer has sent a Reset.
-    #[error("the peer rejects the message")]
+    #[error("the peer rejected the message")]
     Rejected,
-    /// The session or connection has ended.
-    #[error("the session has ended")]
+    /// The session or connection is closed.
+    #[error("the session is closed")]
     Closed,
-    /// The blocks of its answer do not fit together, or are too many.
+    /// The blocks of the response are inconsistent, or there are too many.
     #[error("{0}")]
     Blocks(&'static str),
 }

@@ -1,4 +1,4 @@
-//! Translates a request of CoAP into one of HTTP, and its response back (docs/standard/bindings.md 4, 8; RFC 8075).
+//! Translates a CoAP request to HTTP, and the HTTP response back to CoAP (docs/standard/bindings.md 4, 8; RFC 8075).
 
 use super::{Answer, Code, Message, OCTETS, formats, option};
 use aws_lc_rs::digest;
@@ -9,18 +9,18 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode, Uri, Version, header};
 use http_body_util::{BodyExt, Limited};
 
-/// Hop-Limit of a request that nobody has passed on (RFC 8768).
+/// The Hop-Limit of a request that has not been forwarded (RFC 8768).
 pub(super) const HOPS_MAX: usize = 16;
-/// Limit for an answer, which is held in memory.
+/// Maximum size of a response, which is buffered in memory.
 const ANSWER_BYTES_MAX: usize = 4 << 20;
-/// Limit for the payload of an error: without an ETag its blocks could not be told apart.
+/// Maximum payload of an error. An error has no ETag, so the blocks of different errors could not be distinguished.
 const ERROR_BYTES_MAX: usize = 512;
 /// The query parameter with the requestingEntity (TS 102 921 D.2.5).
 pub(super) const REQUESTING_ENTITY: &str = "RequestingEntity";
-/// Beginning of the headers of ETSI M2M, which are query parameters here.
+/// The prefix of the ETSI M2M headers, which are query parameters in CoAP.
 pub(super) const ETSI_HEADERS: &str = "x-etsi-";
 
-/// The options of oneM2M (TS-0008 6.2.2.4) that are texts, with their headers. nCube has the last two, of an old draft.
+/// The oneM2M string options (TS-0008 6.2.2.4) and their headers. nCube uses the last two, which are from an old draft.
 pub(super) const TEXT_OPTIONS: [(u16, &str); 13] = [
     (259, "x-m2m-ot"),
     (263, "x-m2m-rtu"),
@@ -36,25 +36,25 @@ pub(super) const TEXT_OPTIONS: [(u16, &str); 13] = [
     (256, "x-m2m-origin"),
     (257, "x-m2m-ri"),
 ];
-/// Those that are numbers.
+/// The oneM2M integer options and their headers.
 pub(super) const NUMBER_OPTIONS: [(u16, &str); 4] =
     [(303, "x-m2m-ec"), (307, "x-m2m-rsc"), (319, "x-m2m-cto"), (323, "x-m2m-cts")];
-/// The type of the resource that a request of oneM2M creates.
+/// The option with the type of the resource that a oneM2M request creates.
 const RESOURCE_TYPE: u16 = 267;
 
-/// Returns the ETag that stands for one of HTTP, or for a content.
+/// Returns the CoAP ETag for an HTTP ETag or for a payload.
 pub fn entity_tag(original: &[u8]) -> Bytes {
     Bytes::copy_from_slice(&digest::digest(&digest::SHA256, original).as_ref()[..8])
 }
 
-/// Refuses a request with a critical option that is unknown or too long (RFC 7252 5.4.1).
+/// Rejects a request with a critical option that is unknown or too long (RFC 7252 5.4.1).
 pub(super) fn check_options(request: &Message) -> Result<(), Message> {
     let of_onem2m =
         TEXT_OPTIONS.iter().chain(&NUMBER_OPTIONS).map(|(number, _)| *number).chain([RESOURCE_TYPE]);
     for (number, value) in request.options().filter(|(number, _)| number % 2 == 1) {
         let why = match option::length_max(number) {
-            Some(length_max) if value.len() > length_max => format!("has more than {length_max} octets"),
-            None if !of_onem2m.clone().any(|known| known == number) => "is not known".to_owned(),
+            Some(length_max) if value.len() > length_max => format!("is longer than {length_max} bytes"),
+            None if !of_onem2m.clone().any(|known| known == number) => "is not supported".to_owned(),
             _ => continue,
         };
         return Err(Message::diagnostic(Code::BAD_OPTION, format!("option {number} {why}")));
@@ -62,7 +62,7 @@ pub(super) fn check_options(request: &Message) -> Result<(), Message> {
     Ok(())
 }
 
-/// Returns the URI that a request wants to reach through this SCL.
+/// Returns the URI to which this SCL is asked to proxy a request.
 pub fn proxy_uri(request: &Message) -> Option<String> {
     if let Some(uri) = request.texts(option::PROXY_URI).pop() {
         return Some(uri);
@@ -73,14 +73,14 @@ pub fn proxy_uri(request: &Message) -> Option<String> {
     Some(format!("{scheme}://{host}{port}{}", path(request, option::URI_PATH)))
 }
 
-/// Returns the request of HTTP with the same meaning. Conditions by ETag are left out, since they are hashes.
+/// Returns the equivalent HTTP request. ETag conditions are omitted, because CoAP ETags are hashes.
 ///
 /// # Errors
-/// The response that refuses it.
+/// The error response for a request that cannot be translated.
 pub fn to_http(message: &Message) -> Result<Request<Bytes>, Message> {
     let bad = |why: String| Message::diagnostic(Code::BAD_REQUEST, why);
     let mut request = Request::new(message.payload.clone());
-    // It has no Host, which only this version allows.
+    // The request has no Host header, which only this version allows.
     *request.version_mut() = Version::HTTP_10;
     *request.method_mut() = match message.code {
         Code::GET => Method::GET,
@@ -88,7 +88,7 @@ pub fn to_http(message: &Message) -> Result<Request<Bytes>, Message> {
         Code::PUT => Method::PUT,
         Code::DELETE => Method::DELETE,
         _ => {
-            return Err(Message::diagnostic(Code::METHOD_NOT_ALLOWED, "there are GET, POST, PUT and DELETE"));
+            return Err(Message::diagnostic(Code::METHOD_NOT_ALLOWED, "method must be GET, POST, PUT or DELETE"));
         }
     };
     let mut fields = fields_of(message);
@@ -101,7 +101,7 @@ pub fn to_http(message: &Message) -> Result<Request<Bytes>, Message> {
         for parameter in own_query.split('&').filter(|parameter| !parameter.is_empty()) {
             parameters.push(
                 percent::decode(parameter, false)
-                    .ok_or_else(|| bad("Proxy-Uri: not properly escaped".to_owned()))?,
+                    .ok_or_else(|| bad("Proxy-Uri: invalid percent-encoding".to_owned()))?,
             );
         }
         "/".clone_into(&mut target);
@@ -116,7 +116,7 @@ pub fn to_http(message: &Message) -> Result<Request<Bytes>, Message> {
                     "2" => Method::GET,
                     "3" => Method::PUT,
                     "4" => Method::DELETE,
-                    _ => return Err(bad("op: is no operation from 1 to 5".to_owned())),
+                    _ => return Err(bad("op: must be a number from 1 to 5".to_owned())),
                 };
             }
             Some((name, value)) => match header_of(name, value) {
@@ -132,13 +132,13 @@ pub fn to_http(message: &Message) -> Result<Request<Bytes>, Message> {
     *request.uri_mut() = Uri::try_from(target).map_err(|error| bad(format!("targetID: {error}")))?;
     for (name, value) in fields {
         let field = HeaderName::try_from(&name).ok().zip(HeaderValue::try_from(value).ok());
-        let (name, value) = field.ok_or_else(|| bad(format!("{name}: has control characters")))?;
+        let (name, value) = field.ok_or_else(|| bad(format!("{name}: must not contain control characters")))?;
         request.headers_mut().append(name, value);
     }
     Ok(request)
 }
 
-/// Returns the headers that the options of a request or response stand for.
+/// Returns the headers that correspond to the options of a request or response.
 pub(super) fn fields_of(message: &Message) -> Vec<(String, String)> {
     let mut fields = Vec::new();
     let mut add = |name: &str, value: String| fields.push((name.to_owned(), value));
@@ -155,7 +155,7 @@ pub(super) fn fields_of(message: &Message) -> Vec<(String, String)> {
     if message.value(option::IF_NONE_MATCH).is_some() {
         add("if-none-match", "*".to_owned());
     }
-    // Via counts the hops that Hop-Limit has lost.
+    // Via gets one entry for each hop by which Hop-Limit was decremented.
     let hops = message.number(option::HOP_LIMIT).map_or(0, |limit| HOPS_MAX.saturating_sub(limit as usize));
     if hops > 0 {
         add("via", vec!["1.1 coap"; hops].join(", "));
@@ -169,7 +169,7 @@ pub(super) fn fields_of(message: &Message) -> Vec<(String, String)> {
     fields
 }
 
-/// Adds the options of oneM2M that headers stand for.
+/// Adds the oneM2M options that correspond to the headers.
 pub(super) fn add_onem2m_options(headers: &HeaderMap, message: &mut Message) {
     for (number, name) in TEXT_OPTIONS.into_iter().filter(|(number, _)| *number > 257) {
         if let Some(value) = headers.get(name).filter(|value| value.len() <= 255) {
@@ -183,7 +183,7 @@ pub(super) fn add_onem2m_options(headers: &HeaderMap, message: &mut Message) {
     }
 }
 
-/// Returns the header that a query parameter stands for.
+/// Returns the header that corresponds to a query parameter.
 fn header_of(name: &str, value: &str) -> Option<(String, String)> {
     let name = name.to_ascii_lowercase();
     if name.eq_ignore_ascii_case(REQUESTING_ENTITY) {
@@ -221,7 +221,7 @@ pub(super) fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name)?.to_str().ok()
 }
 
-/// Returns the answer of CoAP for the response to a request that [`to_http`] has translated.
+/// Translates the HTTP response to a request from [`to_http`] back to CoAP.
 pub async fn from_http(request: &Message, response: Response) -> Answer {
     let (head, mut body) = response.into_parts();
     let on_sent = body.take_confirmation();
@@ -229,7 +229,7 @@ pub async fn from_http(request: &Message, response: Response) -> Answer {
         Ok(payload) => payload.to_bytes(),
         Err(_) => {
             let why = format!(
-                "the answer broke off, or has more than {ANSWER_BYTES_MAX} octets: ask for a part of it"
+                "the response was interrupted or exceeds {ANSWER_BYTES_MAX} bytes; request less data"
             );
             return Message::diagnostic(Code::INTERNAL_SERVER_ERROR, why).into();
         }
@@ -278,7 +278,8 @@ fn code_of(status: StatusCode, method: Code, onem2m_code: Option<u16>) -> Code {
         (_, Some(1_001 | 1_002)) | (201, _) => Code::CREATED,
         (_, Some(4_105)) => Code::FORBIDDEN,
         (409, Some(_)) => Code::BAD_REQUEST,
-        // Only POST and PUT can be told that they are accepted. The others come again, with their correlationID.
+        // Only POST and PUT have a response code for "accepted". For other methods the client retries with its
+        // correlationID.
         (202, _) if method == Code::GET || method == Code::DELETE => Code::SERVICE_UNAVAILABLE,
         (200..300, _) if method == Code::GET => Code::CONTENT,
         (200..300, _) if method == Code::DELETE => Code::DELETED,

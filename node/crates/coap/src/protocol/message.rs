@@ -1,4 +1,4 @@
-//! Messages, and their form in a datagram (RFC 7252 3).
+//! Messages and their datagram encoding (RFC 7252 3).
 
 use bytes::{Buf, BufMut, Bytes};
 use std::fmt;
@@ -6,7 +6,7 @@ use std::fmt;
 const VERSION: u8 = 1;
 const TOKEN_BYTES_MAX: usize = 8;
 const PAYLOAD_MARKER: u8 = 0xff;
-/// An option can be as short as one octet, and costs forty in memory.
+/// An option can be as short as one byte, but takes 40 bytes in memory.
 const OPTIONS_MAX: usize = 128;
 
 /// The type of a message. Over TCP it has no meaning.
@@ -89,25 +89,25 @@ impl fmt::Debug for Code {
 /// A request, a response or an empty message.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Message {
-    /// Its type.
+    /// The message type.
     pub kind: Kind,
-    /// Its message id.
+    /// The message id.
     pub id: u16,
-    /// Its method or response code.
+    /// The method or response code.
     pub code: Code,
-    /// At most eight octets.
+    /// At most eight bytes.
     pub token: Bytes,
-    /// In the order of their numbers.
+    /// Sorted by option number.
     options: Vec<(u16, Bytes)>,
-    /// Its payload.
+    /// The payload.
     pub payload: Bytes,
 }
 
-/// Octets that are no message.
+/// The error for bytes that are not a valid message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("not a message of CoAP")]
+#[error("not a valid CoAP message")]
 pub struct FormatError {
-    /// The id of a confirmable message whose header is sound; it is rejected by a Reset.
+    /// The id of a confirmable message with a valid header. Such a message is rejected with a Reset.
     pub confirmable_id: Option<u16>,
 }
 
@@ -117,7 +117,7 @@ impl Message {
         Message { code, ..Message::default() }
     }
 
-    /// Returns an error with a text for people.
+    /// Returns an error response with a human-readable payload.
     pub fn diagnostic(code: Code, why: impl Into<String>) -> Message {
         Message { payload: why.into().into(), ..Message::new(code) }
     }
@@ -126,19 +126,19 @@ impl Message {
         Message { kind, id, ..Message::default() }
     }
 
-    /// Adds an option after those of the same number. A value has less than 64 KiB.
+    /// Adds an option after existing options with the same number. The value must be shorter than 64 KiB.
     pub fn add(&mut self, number: u16, value: impl Into<Bytes>) {
         let position = self.options.partition_point(|(other, _)| *other <= number);
         self.options.insert(position, (number, value.into()));
     }
 
-    /// Sets an option that is a number.
+    /// Sets an integer option.
     pub fn set_number(&mut self, number: u16, value: u32) {
         self.remove(number);
         self.add(number, value.to_be_bytes()[value.leading_zeros() as usize / 8..].to_vec());
     }
 
-    /// Removes all options of a number.
+    /// Removes all options with this number.
     pub fn remove(&mut self, number: u16) {
         self.options.retain(|(other, _)| *other != number);
     }
@@ -158,12 +158,12 @@ impl Message {
         self.values(number).next()
     }
 
-    /// Returns the values of an option as texts; octets that are no UTF-8 are replaced.
+    /// Returns the values of an option as strings, with invalid UTF-8 replaced.
     pub fn texts(&self, number: u16) -> Vec<String> {
         self.values(number).map(|value| String::from_utf8_lossy(value).into_owned()).collect()
     }
 
-    /// Returns an option that is a number; `None` if it is missing or too long.
+    /// Returns an integer option, or `None` if it is missing or too long.
     pub fn number(&self, number: u16) -> Option<u32> {
         let value = self.value(number).filter(|value| value.len() <= 4)?;
         Some(value.iter().fold(0, |sum, octet| sum << 8 | u32::from(*octet)))
@@ -188,7 +188,7 @@ impl Message {
         message.map(|message| Message { kind, id, ..message }).ok_or(error)
     }
 
-    /// Returns it as a datagram.
+    /// Encodes the message as a datagram.
     pub fn to_datagram(&self) -> Bytes {
         let mut datagram = Vec::with_capacity(128 + self.payload.len());
         datagram.put_u8(VERSION << 6 | (self.kind as u8) << 4 | self.token_length());
@@ -200,7 +200,7 @@ impl Message {
     }
 
     pub(super) fn token_length(&self) -> u8 {
-        u8::try_from(self.token.len()).expect("a token has at most eight octets")
+        u8::try_from(self.token.len()).expect("a token has at most eight bytes")
     }
 
     /// Reads token, options and payload.
@@ -252,7 +252,7 @@ fn read_extended(nibble: u8, rest: &mut Bytes) -> Option<u16> {
     }
 }
 
-/// Writes the octets of a number that its nibble does not hold, and returns the nibble.
+/// Writes the extension bytes of a number that does not fit in a nibble, and returns the nibble.
 fn write_extended(number: u16, out: &mut Vec<u8>) -> u8 {
     match number {
         ..13 => number.to_be_bytes()[1],
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_broken_confirmable_message_is_rejected_aloud() {
+    fn a_malformed_message_gets_a_reset_only_if_confirmable() {
         for (hex, confirmable_id) in [
             ("400100", None),
             ("00010007", None),
@@ -311,7 +311,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_was_written_is_read(
+        fn a_message_survives_a_round_trip(
             token in prop::collection::vec(any::<u8>(), 0..=8),
             options in prop::collection::vec((any::<u16>(), prop::collection::vec(any::<u8>(), 0..400)), 0..6),
             payload in prop::collection::vec(any::<u8>(), 0..400),

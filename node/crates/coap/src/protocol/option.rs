@@ -1,4 +1,4 @@
-//! Numbers of options (RFC 7252, 7641, 7959, 8768, 9175).
+//! Option numbers (RFC 7252, 7641, 7959, 8768, 9175).
 #![allow(missing_docs, reason = "the RFCs' names")]
 
 pub const IF_MATCH: u16 = 1;
@@ -22,7 +22,7 @@ pub const PROXY_SCHEME: u16 = 39;
 pub const SIZE1: u16 = 60;
 pub const ECHO: u16 = 252;
 
-/// Returns the longest value of a critical option of these RFCs that a request may have; `None` for other options.
+/// Returns the maximum length of a critical request option from these RFCs, or `None` for other options.
 pub(super) fn length_max(number: u16) -> Option<usize> {
     match number {
         IF_MATCH => Some(8),

@@ -1,4 +1,4 @@
-//! Sends a request of HTTP to a `coap://` address, as CoAP: notifies, and requests that are passed on (RFC 8075).
+//! Sends an HTTP request to a `coap://` address as CoAP, for notifications and retargeted requests (RFC 8075).
 
 use super::{
     Code, DatagramPath, DatagramSocket, Kind, Link, LinkError, Message, OCTETS, TransferLimits, formats,
@@ -21,16 +21,16 @@ use std::{
 };
 use tokio::net::UdpSocket;
 
-/// The port of an address that names none.
+/// The default port.
 const PORT: u16 = 5_683;
 const BLOCK_BYTES: usize = 512;
 
-/// The reason why a request has no answer.
+/// The reason why a request got no response.
 #[derive(Debug, thiserror::Error)]
 enum OutgoingError {
-    #[error("{0} is no address of one peer")]
+    #[error("{0} is not a valid unicast address")]
     Address(SocketAddr),
-    #[error("no answer from the port")]
+    #[error("failed to reach the port")]
     Socket(#[from] io::Error),
     #[error(transparent)]
     Link(#[from] LinkError),
@@ -59,7 +59,7 @@ impl Transport for CoapTransport {
             let mut failure = String::new();
             for address in addresses {
                 match send(request, address, response_bytes_max).await {
-                    // Nobody listens there, but the name may have another address.
+                    // Nothing listens at this address, but the host name may have another one.
                     Err(error @ OutgoingError::Socket(_)) => failure = with_causes(&error),
                     result => return result.map_err(|error| with_causes(&error)),
                 }
@@ -69,7 +69,7 @@ impl Transport for CoapTransport {
     }
 }
 
-/// Sends a request from a port of its own, and returns the whole answer. The caller limits the time.
+/// Sends a request from an ephemeral port, and returns the complete response. The caller applies the timeout.
 async fn send(
     request: &Request<Bytes>,
     address: SocketAddr,
@@ -118,7 +118,7 @@ async fn take_answers(socket: &UdpSocket, link: &Link) -> io::Error {
     }
 }
 
-/// Returns the request of CoAP, or the response in its place if it cannot be said there.
+/// Returns the CoAP request, or an error response if CoAP cannot express the request.
 fn to_coap(request: &Request<Bytes>) -> Result<Message, Message> {
     let headers = request.headers();
     let mut message = Message::new(match *request.method() {
@@ -133,7 +133,7 @@ fn to_coap(request: &Request<Bytes>) -> Result<Message, Message> {
         .map(|via| via.as_bytes().split(|octet| *octet == b',').count())
         .sum();
     if hops >= HOPS_MAX {
-        return Err(Message::diagnostic(Code::HOP_LIMIT_REACHED, "Hop-Limit: the request runs in a loop"));
+        return Err(Message::diagnostic(Code::HOP_LIMIT_REACHED, "Hop-Limit: forwarding loop detected"));
     }
     if hops > 0 {
         message.set_number(option::HOP_LIMIT, u32::try_from(HOPS_MAX - hops).unwrap_or(1));
@@ -154,7 +154,7 @@ fn to_coap(request: &Request<Bytes>) -> Result<Message, Message> {
         if text.len() > 255 {
             return Err(Message::diagnostic(
                 Code::BAD_REQUEST,
-                "a segment or parameter has more than the 255 octets of CoAP",
+                "a path segment or query parameter exceeds CoAP's limit of 255 bytes",
             ));
         }
         message.add(number, text);
@@ -174,10 +174,11 @@ fn to_coap(request: &Request<Bytes>) -> Result<Message, Message> {
     Ok(message)
 }
 
-/// Adds the conditions of a write. One that CoAP does not have fails: without it the write would be another one.
+/// Adds the preconditions of a write. A precondition that CoAP cannot express fails, because omitting it would change
+/// the write's meaning.
 fn add_conditions(request: &Request<Bytes>, message: &mut Message) -> Result<(), Message> {
     let headers = request.headers();
-    let failed = || Message::diagnostic(Code::PRECONDITION_FAILED, "CoAP has no such condition");
+    let failed = || Message::diagnostic(Code::PRECONDITION_FAILED, "CoAP cannot express this precondition");
     if message.code == Code::GET {
         return Ok(());
     }
@@ -218,7 +219,7 @@ fn to_response(message: Message) -> Response<Bytes> {
     for (name, value) in fields {
         match (HeaderName::try_from(&name), HeaderValue::try_from(value)) {
             (Ok(name), Ok(value)) => drop(response.headers_mut().append(name, value)),
-            _ => tracing::debug!(name, "an option of an answer has control characters"),
+            _ => tracing::debug!(name, "ignored a CoAP response option with control characters"),
         }
     }
     response

@@ -1,4 +1,5 @@
-//! The addresses that have shown that they receive what is sent to them, so that nobody is flooded in the name of another.
+//! Address verification: tracks the addresses that have shown that they receive datagrams, to prevent amplification
+//! attacks with spoofed sources.
 
 use aws_lc_rs::hmac;
 use banyan_program::clock;
@@ -8,14 +9,14 @@ use std::{net::SocketAddr, num::NonZeroUsize, time::Duration};
 use subtle::ConstantTimeEq;
 use tokio::time::Instant;
 
-/// The most that a source gets for one message before it has proved its address (RFC 9175 2.4).
+/// Maximum number of bytes sent per message to an unverified source (RFC 9175 2.4).
 pub const UNPROVED_BYTES_MAX: usize = 136;
 const PROVED_FOR: Duration = Duration::from_secs(600);
 const ADDRESSES_MAX: NonZeroUsize = NonZeroUsize::new(100_000).expect("more than 0");
-/// A challenge is good in its own period and the next one.
+/// A challenge is valid in its own period and the next one.
 const PERIOD_SECONDS: u64 = 60;
 
-/// Values that only the receiver at an address can know. Nothing is stored for them.
+/// Stateless challenges: values that only the receiver at an address can know.
 pub(super) struct Challenges(hmac::Key);
 
 impl Challenges {
@@ -23,7 +24,7 @@ impl Challenges {
         Challenges(hmac::Key::new(hmac::HMAC_SHA256, &rand::random::<[u8; 32]>()))
     }
 
-    /// Returns the challenge for an address and something that it has sent.
+    /// Returns the challenge for an address and data that it has sent.
     pub(super) fn of(&self, address: SocketAddr, context: &[u8]) -> [u8; 12] {
         self.in_period(address, context, period())
     }
@@ -35,7 +36,7 @@ impl Challenges {
 
     fn in_period(&self, address: SocketAddr, context: &[u8], period: u64) -> [u8; 12] {
         let tag = hmac::sign(&self.0, &[format!("{period} {address} ").as_bytes(), context].concat());
-        *tag.as_ref().first_chunk().expect("SHA-256 has 32 octets")
+        *tag.as_ref().first_chunk().expect("SHA-256 has 32 bytes")
     }
 }
 
@@ -43,7 +44,7 @@ fn period() -> u64 {
     clock::since_1970().as_secs() / PERIOD_SECONDS
 }
 
-/// The addresses that were proved lately.
+/// The recently verified addresses.
 pub(super) struct Proofs(Mutex<LruCache<SocketAddr, Instant>>);
 
 impl Proofs {

@@ -1,4 +1,4 @@
-//! The owner of a pre-shared key, which a DTLS session proves.
+//! The owner of a pre-shared key, which a DTLS session authenticates.
 
 use banyan_model::{
     Timestamp,
@@ -13,9 +13,9 @@ pub struct PskOwner {
     pub identity: Vec<u8>,
     /// The key.
     pub key: Zeroizing<Vec<u8>>,
-    /// The entity that the key proves: a URI or a local path.
+    /// The entity that the key authenticates: a URI or a local path.
     pub entity: String,
-    /// For a key that the cluster may revoke: what it is made from, whose that is, and when it expires.
+    /// For a key that the cluster can revoke: the key from which it is derived, that key's M2M node, and its expiry.
     pub origin: Option<(KeyRef, M2mNodeId, Timestamp)>,
 }
 

@@ -1,7 +1,7 @@
-//! The messages that came lately, so that a repeated one gets the same reply and is not carried out again (RFC 7252 4.5).
+//! The deduplication cache: a retransmitted message gets the same reply and is not executed again (RFC 7252 4.5).
 //!
-//! A message is known by a hash of its peer and all its octets, not by its id: devices without a clock begin with the same id
-//! at each start.
+//! A message is identified by a hash of its peer and all its bytes, not by its id, because devices without a clock use
+//! the same first id after each restart.
 
 use bytes::Bytes;
 use lru::LruCache;
@@ -11,16 +11,16 @@ use tokio::time::Instant;
 
 /// EXCHANGE_LIFETIME.
 const KEPT_FOR: Duration = Duration::from_secs(247);
-/// Limit for all entries; beyond it the oldest are forgotten early.
+/// Maximum size of all entries. Above it, the oldest entries are evicted early.
 const BYTES_MAX: usize = 32 << 20;
 /// Size of an entry without its reply.
 const ENTRY_BYTES: usize = 128;
 
-/// The replies by the hash of their message.
+/// The replies, keyed by message hash.
 pub(super) struct Replies(Mutex<State>);
 
 struct State {
-    /// An empty reply: there is none yet.
+    /// An empty reply means that none has been sent yet.
     entries: LruCache<u64, (Instant, Bytes)>,
     bytes: usize,
 }
@@ -30,7 +30,8 @@ impl Replies {
         Replies(Mutex::new(State { entries: LruCache::unbounded(), bytes: 0 }))
     }
 
-    /// Returns the reply to a message that came before, which is empty if there is none. A new one is entered.
+    /// Returns the cached reply for a duplicate, which is empty if none was sent. Records a new message and returns
+    /// `None`.
     pub(super) fn enter(&self, hash: u64) -> Option<Bytes> {
         let mut state = self.0.lock();
         let is_old = |time: &Instant| time.elapsed() > KEPT_FOR;
@@ -54,7 +55,7 @@ impl Replies {
         }
     }
 
-    /// Lets a repetition count as a new message.
+    /// Removes an entry, so that a retransmission counts as a new message.
     pub(super) fn forget(&self, hash: u64) {
         let mut state = self.0.lock();
         if let Some((_, reply)) = state.entries.pop(&hash) {

@@ -1,6 +1,7 @@
-//! Answers the messages of all transports (RFC 7252 4, 5.2).
+//! Handles the messages of all transports (RFC 7252 4, 5.2).
 //!
-//! A peer that sends too much gets silence, and repeats its message: many devices give up for good after an error.
+//! Messages above a limit are dropped, so that the peer retransmits them: many devices stop retrying after an error
+//! response.
 
 use super::{
     Block, Blocks, Code, Kind, Link, Message, UNPROVED_BYTES_MAX,
@@ -27,34 +28,35 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-/// Time after which a request is acknowledged, and answered later; its sender repeats it after 2 s.
+/// Delay after which a request is acknowledged and gets a separate response. Its sender retransmits after 2 s.
 const SEPARATE_AFTER: Duration = Duration::from_secs(1);
-/// The octets of the pings that an unproved source may have got before its answer.
+/// The size of the pings that an unverified source may have received before its response.
 const PING_BYTES: usize = 32;
-/// A message that comes again within the same period has the same [`Request::number`] at every edge.
+/// A message that is retransmitted within the same period has the same [`Request::number`] at every edge.
 const REPETITION_SECONDS: u64 = 600;
 const ID_COUNTERS: usize = 4_096;
 const SWEEP_EVERY: Duration = Duration::from_secs(5);
 
-/// Answers requests.
+/// A request handler.
 pub trait Service: Send + Sync + 'static {
-    /// Answers a complete request. `None`: it cannot be answered now, and its sender shall repeat it.
+    /// Handles a complete request. `None` means that it cannot be handled now, and the sender should retransmit it.
     fn call<'a>(&'a self, request: Request, link: &'a Link) -> BoxFuture<'a, Option<Answer>>;
 
-    /// Returns true if the sender of a request must get silence when there is no answer. Such a request is never acknowledged ahead of
-    /// its answer: its sender would not repeat it, so only an error could end its wait.
+    /// Returns true if the request must be dropped when it cannot be handled. Such a request is never acknowledged
+    /// before its response, because the sender would stop retransmitting, and only an error could then end its wait.
     fn needs_silence(&self, request: &Message) -> bool;
 
-    /// Takes a response for which no request waits. Returns true if it is a notification that was wanted and is stored.
+    /// Handles a response that matches no pending request. Returns true if it is an expected notification and was
+    /// stored.
     fn notified<'a>(&'a self, notification: Message, link: &'a Link) -> BoxFuture<'a, bool>;
 }
 
 /// A request with all its blocks.
 #[derive(Debug)]
 pub struct Request {
-    /// Its options and payload.
+    /// The options and payload.
     pub message: Message,
-    /// For a write that may be repeated to another edge: a number that the repetition has there, too.
+    /// For a write that may be retransmitted to another edge: a deduplication number that is the same on every edge.
     pub number: Option<u64>,
 }
 
@@ -63,26 +65,26 @@ pub struct Request {
 pub struct Limits {
     /// The largest block that is sent: a power of two from 16 to 1,024.
     pub block_bytes: usize,
-    /// Limit for the payload of a request.
+    /// Maximum size of a request payload.
     pub body_bytes_max: usize,
-    /// Limit of messages that are being answered.
+    /// Maximum number of messages in progress.
     pub in_flight_max: usize,
-    /// Limit of messages a second from one source; 0 disables it.
+    /// Maximum number of messages per second from one source; 0 disables the limit.
     pub source_messages_per_second: u32,
 }
 
 banyan_metrics::counters! {
-    /// Messages by what became of them.
+    /// Messages by result.
     pub struct MessageCounters {
         /// Requests and notifications.
         taken = "taken",
-        /// It came before.
+        /// Duplicates.
         repeated = "repeated",
-        /// It is no message of CoAP.
+        /// Invalid CoAP messages.
         malformed = "malformed",
-        /// It is above a limit, and got no answer.
+        /// Messages that exceeded a limit and got no response.
         dropped = "dropped",
-        /// Its source did not prove its address, so the answer was cut or withheld.
+        /// Messages from an unverified source, whose response was truncated or withheld.
         unproved = "unproved",
     }
 }
@@ -101,7 +103,7 @@ pub struct Server {
 }
 
 impl Server {
-    /// Creates a server. Blocks in memory count towards the budget.
+    /// Creates a server. Buffered blocks count against `budget`.
     pub fn new(
         service: Arc<dyn Service>,
         limits: Limits,
@@ -121,7 +123,7 @@ impl Server {
         })
     }
 
-    /// Forgets unfinished transfers, until it is dropped.
+    /// Removes expired transfers until the future is dropped.
     pub async fn sweep(&self) {
         loop {
             sleep(SWEEP_EVERY).await;
@@ -129,13 +131,13 @@ impl Server {
         }
     }
 
-    /// Takes no further requests, and waits until those in flight are answered.
+    /// Stops accepting requests, and waits for those in flight to complete.
     pub async fn drain(&self) {
         let all = u32::try_from(self.limits.in_flight_max).unwrap_or(u32::MAX);
-        self.permits.acquire_many(all).await.expect("it is never closed").forget();
+        self.permits.acquire_many(all).await.expect("the semaphore is never closed").forget();
     }
 
-    /// Takes a datagram. Never waits.
+    /// Handles a datagram without blocking.
     pub(super) fn receive_datagram(self: &Arc<Self>, link: Link, datagram: Bytes) {
         let message = match Message::from_datagram(datagram.clone()) {
             Ok(message) => message,
@@ -163,7 +165,7 @@ impl Server {
         let hash = self.endpoint.hasher.hash_one((link.id(), &datagram));
         if let Some(earlier) = self.replies.enter(hash) {
             self.counters.repeated.inc();
-            // The source may have proved its address long ago.
+            // The source's address verification may have expired.
             if !earlier.is_empty() && (earlier.len() <= UNPROVED_BYTES_MAX || link.is_proved()) {
                 send(&link, &earlier);
             }
@@ -184,20 +186,20 @@ impl Server {
             } else if server.service.notified(message.clone(), &link).await {
                 server.acknowledge(&link, &message, hash);
             } else {
-                // No Reset: it stops the updates of some modems.
+                // No Reset is sent, because some modems stop sending updates after one.
                 server.replies.forget(hash);
             }
             drop(permit);
         });
     }
 
-    /// Takes a message of TCP, and waits until there is room for it.
+    /// Handles a TCP message, and waits for capacity if necessary.
     pub(super) async fn receive(self: &Arc<Self>, link: Link, message: Message) {
         if link.take_answer(&message) {
             return;
         }
         let is_admitted = self.admits(&link);
-        let permit = Arc::clone(&self.permits).acquire_owned().await.expect("it is never closed");
+        let permit = Arc::clone(&self.permits).acquire_owned().await.expect("the semaphore is never closed");
         self.counters.taken.inc();
         let server = Arc::clone(self);
         tokio::spawn(async move {
@@ -231,7 +233,7 @@ impl Server {
         }
     }
 
-    /// Sends the reply that repetitions of a message get, too.
+    /// Sends a reply, and caches it for retransmissions of the message.
     fn reply_once(&self, link: &Link, reply: &Message, hash: u64) {
         let datagram = reply.to_datagram();
         send(link, &datagram);
@@ -253,7 +255,7 @@ impl Server {
         let answer = match timeout(SEPARATE_AFTER, &mut answer).await {
             Ok(answer) => answer,
             Err(_) => {
-                // A separate response is repeated, which an unproved source must not cause.
+                // A separate response is retransmitted, which an unverified source must not be able to trigger.
                 is_separate = is_confirmable && link.is_proved() && !self.service.needs_silence(&request);
                 if is_separate {
                     self.acknowledge(link, &request, hash);
@@ -270,7 +272,7 @@ impl Server {
         message.token = request.token.clone();
         if is_separate {
             if let Err(error) = link.confirm(message).await {
-                return tracing::debug!(peer = %link.address(), %error, "a separate response did not arrive");
+                return tracing::debug!(peer = %link.address(), %error, "failed to deliver a separate CoAP response");
             }
         } else {
             message.kind = if is_confirmable { Kind::Acknowledgement } else { Kind::NonConfirmable };
@@ -280,7 +282,7 @@ impl Server {
         on_sent.into_iter().for_each(|on_sent| on_sent());
     }
 
-    /// Returns the one message that answers a message.
+    /// Returns the response to one message: a single block at most.
     async fn answer(&self, link: &Link, request: &Message, number: Option<u64>) -> Option<Answer> {
         if let Err(refusal) = mapping::check_options(request) {
             return Some(refusal.into());
@@ -301,7 +303,7 @@ impl Server {
         }
     }
 
-    /// Returns a response if its receiver may get so many octets; otherwise what it gets in its place.
+    /// Returns the response if the peer may receive that many bytes, and otherwise a challenge or a truncated response.
     async fn within_proof(
         &self,
         link: &Link,
@@ -318,7 +320,7 @@ impl Server {
         if request.code == Code::GET {
             return self.challenge(link).into();
         }
-        // It was carried out, so its sender must not be told to send it again.
+        // The request was already executed, so the sender must not be asked to resend it.
         self.counters.unproved.inc();
         response.payload = Bytes::new();
         for number in [option::CONTENT_FORMAT, option::BLOCK2, option::SIZE2] {
@@ -330,12 +332,12 @@ impl Server {
     fn challenge(&self, link: &Link) -> Message {
         self.counters.unproved.inc();
         let mut challenge =
-            Message::diagnostic(Code::UNAUTHORIZED, "prove your address: repeat Echo, or answer pings");
+            Message::diagnostic(Code::UNAUTHORIZED, "unverified address: return Echo or reply to pings");
         challenge.add(option::ECHO, self.echoes.of(link.address(), &[]).to_vec());
         challenge
     }
 
-    /// Returns what all blocks of a request and of its answer have in common.
+    /// Returns the key that all blocks of a request and its response share.
     fn transfer_key(&self, link: &Link, request: &Message) -> u64 {
         use option::{BLOCK1, BLOCK2, CONTENT_FORMAT, ECHO, ETAG, OBSERVE, SIZE1, SIZE2};
         let mut hasher = self.endpoint.hasher.build_hasher();
@@ -353,7 +355,7 @@ fn number_of(link: &Link, datagram: &[u8]) -> u64 {
     let address = link.address();
     let source = format!("{period} {} {} ", address.ip().to_canonical(), address.port());
     let hash = digest::digest(&digest::SHA256, &[source.as_bytes(), datagram].concat());
-    u64::from_be_bytes(*hash.as_ref().first_chunk().expect("SHA-256 has 32 octets"))
+    u64::from_be_bytes(*hash.as_ref().first_chunk().expect("SHA-256 has 32 bytes"))
 }
 
 fn unavailable() -> Message {
@@ -368,6 +370,6 @@ fn reply(link: &Link, message: &Message) {
 
 fn send(link: &Link, datagram: &[u8]) {
     if let Err(error) = link.send_datagram(datagram) {
-        tracing::debug!(peer = %link.address(), %error, "a reply was not sent");
+        tracing::debug!(peer = %link.address(), %error, "failed to send a CoAP reply");
     }
 }

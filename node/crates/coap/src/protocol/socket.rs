@@ -73,10 +73,10 @@ impl DatagramSocket {
         self.0.async_io(Interest::WRITABLE, || self.send_now(datagram, path)).await
     }
 
-    /// Sends a datagram without waiting, or loses it as the network may.
+    /// Sends a datagram without blocking, and drops it on failure, as the network might.
     pub(super) fn send_or_drop(&self, datagram: &[u8], path: DatagramPath) {
         if let Err(error) = self.send_now(datagram, path) {
-            tracing::debug!(address = %path.peer, %error, "a datagram was not sent");
+            tracing::debug!(address = %path.peer, %error, "failed to send a datagram");
         }
     }
 
@@ -106,7 +106,7 @@ impl DatagramSocket {
         let send = |control: &[ControlMessage<'_>]| {
             sendmsg(self.0.as_raw_fd(), &[IoSlice::new(datagram)], control, MsgFlags::empty(), Some(&peer))
         };
-        // Interface 0 leaves the route to the kernel, because the way back may use another interface.
+        // Interface 0 leaves routing to the kernel, because the return path may use another interface.
         match path.local {
             None => send(&[]),
             Some(IpAddr::V4(local)) => send(&[ControlMessage::Ipv4PacketInfo(&in_pktinfo {

@@ -19,18 +19,18 @@ const ABORT: Code = Code::new(7, 5);
 /// An option of [`CAPABILITIES`].
 const MAX_MESSAGE_SIZE: u16 = 2;
 
-/// Limit for a message; longer payloads come in blocks.
+/// Maximum size of a message. Longer payloads use block-wise transfer.
 const MESSAGE_BYTES_MAX: u32 = 16 << 10;
-/// Limit of messages that wait for a peer which does not read; then its connection ends.
+/// Maximum number of messages queued for a peer that does not read. Above it, the connection is closed.
 const WAITING_MAX: usize = 256;
 const FIRST_MESSAGE_WITHIN: Duration = Duration::from_secs(10);
-/// A device that only observes sends a ping within this time.
+/// Idle timeout. A device that only observes sends a ping within this time.
 const SILENCE_MAX: Duration = Duration::from_secs(1_800);
-/// Time for the last messages of a connection that ends.
+/// Time allowed for sending the last messages of a closing connection.
 const LINGER: Duration = Duration::from_secs(1);
 
 impl Server {
-    /// Serves a connection until it ends, or `stop` is cancelled.
+    /// Serves a connection until it closes or `stop` is cancelled.
     pub async fn serve_connection(
         self: &Arc<Self>,
         stream: Box<dyn Stream>,
@@ -57,7 +57,7 @@ impl Server {
         };
         let (read, written) = tokio::join!(reading, writing);
         if let Err(error) = read.and(written) {
-            tracing::debug!(%address, %error, "connection ended");
+            tracing::debug!(%address, %error, "CoAP connection closed");
         }
     }
 
@@ -109,7 +109,7 @@ async fn next_message(
         let message = Message::from_stream(buffer, MESSAGE_BYTES_MAX as usize).map_err(|_| {
             io::Error::new(
                 io::ErrorKind::InvalidData,
-                format!("malformed, or longer than {MESSAGE_BYTES_MAX} octets"),
+                format!("message is malformed or longer than {MESSAGE_BYTES_MAX} bytes"),
             )
         })?;
         if message.is_some() {

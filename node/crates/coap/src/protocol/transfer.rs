@@ -1,4 +1,4 @@
-//! Requests of ours whose payload or answer takes several blocks (RFC 7959).
+//! Block-wise transfers of outgoing requests and their responses (RFC 7959).
 
 use super::{Block, Code, Link, LinkError, Message, blocks::fitting_size, option};
 use bytes::{Bytes, BytesMut};
@@ -9,14 +9,14 @@ use std::time::Duration;
 pub struct TransferLimits {
     /// Size of the blocks that are sent, unless the peer wants smaller ones: a power of two from 16 to 1,024.
     pub block_bytes: usize,
-    /// Limit for the payload of the answer.
+    /// Maximum size of the response payload.
     pub answer_bytes_max: usize,
-    /// Time limit for the answer to each block.
+    /// Response timeout for each block.
     pub timeout: Duration,
 }
 
 impl Link {
-    /// Sends a request of any length, and returns the whole answer.
+    /// Sends a request of any length, and returns the complete response.
     ///
     /// # Errors
     /// [`LinkError`].
@@ -60,7 +60,7 @@ impl Link {
         }
     }
 
-    /// Fetches the rest of an answer that has begun with `first`, in blocks of the peer's size.
+    /// Fetches the rest of a response that starts with `first`, using the peer's block size.
     ///
     /// # Errors
     /// [`LinkError`].
@@ -75,10 +75,10 @@ impl Link {
         let mut part = first.payload.clone();
         loop {
             if block.offset != payload.len() || (block.has_more && part.len() != block.size) {
-                return Err(LinkError::Blocks("the blocks of the answer do not fit together"));
+                return Err(LinkError::Blocks("the response blocks have inconsistent offsets or sizes"));
             }
             if payload.len() + part.len() > limits.answer_bytes_max {
-                return Err(LinkError::Blocks("the answer is too long"));
+                return Err(LinkError::Blocks("the response is too long"));
             }
             payload.extend_from_slice(&part);
             if !block.has_more {
@@ -96,9 +96,9 @@ impl Link {
                 .value(option::ETAG)
                 .is_some_and(|tag| first.value(option::ETAG).is_some_and(|own| own != tag))
             {
-                return Err(LinkError::Blocks("the answer has changed between its blocks"));
+                return Err(LinkError::Blocks("the response changed during the block-wise transfer"));
             }
-            block = Block::of(&next, option::BLOCK2).ok_or(LinkError::Blocks("a block lacks its number"))?;
+            block = Block::of(&next, option::BLOCK2).ok_or(LinkError::Blocks("a response block has no Block2 option"))?;
             part = next.payload;
         }
     }

@@ -1,4 +1,4 @@
-//! Datagrams, without protection or below DTLS.
+//! Datagram reception for plain UDP and DTLS.
 
 use super::{DatagramPath, DatagramSocket, Link, Server, link::Route};
 use bytes::Bytes;
@@ -8,18 +8,18 @@ use std::{
 };
 use tokio::net::UdpSocket;
 
-/// The longest datagram there is.
+/// Maximum size of a datagram.
 pub(super) const DATAGRAM_BYTES_MAX: usize = 65_536;
 
 impl Server {
-    /// Takes plain CoAP at a socket, until it is dropped.
+    /// Serves plain CoAP on a socket until the future is dropped.
     pub async fn serve_udp(self: &Arc<Self>, socket: &Arc<UdpSocket>) {
         let socket = wrap(Arc::clone(socket));
         receive_all(&socket, |datagram, path| self.receive_datagram(self.link(&socket, path), datagram))
             .await;
     }
 
-    /// Returns the link to an address by a socket that [`Server::serve_udp`] reads.
+    /// Returns a link to `address` over a socket that [`Server::serve_udp`] reads.
     pub fn link_to(&self, socket: &Arc<UdpSocket>, address: SocketAddr) -> Link {
         self.link(&DatagramSocket(Arc::clone(socket)), DatagramPath::to(address))
     }
@@ -38,7 +38,7 @@ pub(super) fn wrap(socket: Arc<UdpSocket>) -> DatagramSocket {
     })
 }
 
-/// Passes on every datagram whose source can be answered.
+/// Calls `take` for every datagram with a unicast source.
 pub(super) async fn receive_all(socket: &DatagramSocket, mut take: impl FnMut(Bytes, DatagramPath)) {
     let mut buffer = vec![0; DATAGRAM_BYTES_MAX];
     loop {
@@ -47,12 +47,12 @@ pub(super) async fn receive_all(socket: &DatagramSocket, mut take: impl FnMut(By
                 take(Bytes::copy_from_slice(&buffer[..length]), path)
             }
             Ok(_) => {}
-            Err(error) => tracing::debug!(%error, "a datagram was not received"),
+            Err(error) => tracing::debug!(%error, "failed to receive a datagram"),
         }
     }
 }
 
-/// Returns false for addresses of many, or of nobody.
+/// Returns false for multicast, broadcast and unspecified addresses, and for port 0.
 pub(super) fn is_one_peer(address: SocketAddr) -> bool {
     let ip = address.ip().to_canonical();
     let is_broadcast = matches!(ip, IpAddr::V4(ip) if ip.is_broadcast());

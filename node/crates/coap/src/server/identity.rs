@@ -9,10 +9,11 @@ use banyan_net::Peer;
 use http::HeaderName;
 use std::sync::Arc;
 
-/// The entity that the key or the address of a peer has proved. Only the edge sets it: no option becomes such a header.
+/// The header with the entity that a peer's key or address has authenticated. Only the edge sets it: no option maps to
+/// this header.
 pub(super) const PROVED: HeaderName = HeaderName::from_static("x-banyan-proved");
 
-/// Takes the entity that was proved, or else the credentials in the request.
+/// Uses the entity that the link has authenticated, or else the credentials in the request.
 pub(super) struct LinkIdentity {
     pub(super) scl: Scl,
     pub(super) credentials: Arc<dyn Identity>,
@@ -29,7 +30,7 @@ impl Identity for LinkIdentity {
             Field::Text(from) if self.scl.entity(from) == proved => Ok(Identification::Known(proved)),
             _ => Err(Refusal::new(
                 StatusCode::Forbidden,
-                "RequestingEntity: the key speaks for another entity",
+                "RequestingEntity: does not match the authenticated entity",
             )),
         }
     }
@@ -39,7 +40,7 @@ impl Identity for LinkIdentity {
     }
 
     fn credential(&self, peer: &Peer, claims: &Claims<'_>, entity: &Entity) -> CredentialRef {
-        // An address does not expire, and a key that does ends its whole session.
+        // An address does not expire, and an expired key closes its whole session.
         if claims.headers.is_some_and(|headers| headers.contains_key(PROVED)) {
             return CredentialRef::default();
         }

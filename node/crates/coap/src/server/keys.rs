@@ -1,4 +1,5 @@
-//! The pre-shared keys of DTLS: those of the settings, those of `banyan ctl device add`, and the connection keys of SCLs.
+//! The pre-shared keys for DTLS: keys from the settings, keys from `banyan ctl device add`, and the connection keys of
+//! SCLs.
 
 use crate::{
     config::Coap,
@@ -23,7 +24,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
 pub(super) struct Keys {
     pub(super) settings: Coap,
-    /// The keys of the settings and of the credentials file, by their identities.
+    /// The keys from the settings and the credentials file, by identity.
     pub(super) listed: RwLock<HashMap<Vec<u8>, PskOwner>>,
     guard: Arc<Guard>,
     client: Client,
@@ -65,7 +66,7 @@ impl Keys {
             .borrow()
             .as_ref()
             .map(|map| map.scl.clone())
-            .ok_or("the cluster is not found yet")?;
+            .ok_or("not connected to the cluster yet")?;
         let record =
             self.client.resolve_key(identity, &peer.to_string(), Instant::now() + ANSWER_WITHIN).await;
         let Some(record) = record.map_err(|error| error.to_string())? else { return Ok(None) };
@@ -99,7 +100,7 @@ impl PskLookup for Keys {
 
     fn refused(&self, identity: &[u8], peer: SocketAddr, why: &str) {
         let id = stranger(identity);
-        warn!(identity = ?id.serial_number, source = %peer, why, "a handshake of DTLS was refused");
+        warn!(identity = ?id.serial_number, source = %peer, why, "DTLS handshake rejected");
         self.metrics.handshakes_refused.inc();
         self.metrics.strangers.add(&id, &id.serial_number, peer, &format!("DTLS: {why}"));
     }
@@ -112,7 +113,7 @@ impl PskLookup for Keys {
             if let Err(error) =
                 client.confirm_key(&key, &peer.to_string(), Instant::now() + ANSWER_WITHIN).await
             {
-                warn!(source = %peer, %error, "the use of a key was not recorded; the next handshake tries again");
+                warn!(source = %peer, %error, "failed to record the use of a key; the next handshake retries");
             }
         });
     }

@@ -23,7 +23,7 @@ pub trait Management: Send + Sync {
     ) -> Box<dyn ManagementServer>;
 }
 
-/// The server of a [`Management`] protocol. `entity` is what the peer's key or address has proved.
+/// The server of a [`Management`] protocol. `entity` is the entity that the peer's key or address has authenticated.
 pub trait ManagementServer: Send + Sync {
     /// Responds to a request. With `None` the device gets no response, and retransmits.
     fn respond<'a>(
@@ -44,6 +44,6 @@ pub trait ManagementServer: Send + Sync {
     /// Records the rejection of a device, and returns the response.
     fn reject(&self, endpoint: &str, link: &Link, code: Code, reason: &str) -> Answer;
 
-    /// Sends the pending tasks to the device with this scl, as the job of a node.
+    /// Sends the pending tasks to the device with this scl, on behalf of a node's delivery job.
     fn wake(&self, job: u64, scl: &str) -> Delivery;
 }

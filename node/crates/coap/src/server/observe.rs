@@ -1,8 +1,9 @@
-//! Observe (RFC 7641) as a subscription in the tree, so that nothing is lost with an edge.
+//! Observe (RFC 7641), stored as a subscription in the tree so that it survives the loss of an edge.
 //!
-//! The contact of the subscription says what is observed. Its notifies go to the edge that has the observer, which reads the
-//! resource in the observer's name and sends a confirmable message. If no edge has it, any edge can go on over plain UDP; after a
-//! DTLS session the notifies wait for some minutes, until the device observes again.
+//! The subscription's contact specifies the observed resource. Notifications go to the edge that holds the observer,
+//! which reads the resource on the observer's behalf and sends a confirmable message. If no edge holds the observer,
+//! any edge can resume over plain UDP. After a DTLS session closes, notifications wait some minutes for the device to
+//! observe again.
 
 mod absences;
 mod contact;
@@ -32,11 +33,12 @@ use tokio::{sync::Semaphore, time::sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
-/// Limit of observers that this edge has; beyond it the one that was notified least lately is left to any edge.
+/// Maximum number of observers on this edge. Above it, the least recently notified observer is evicted, and any edge
+/// can resume it.
 const OBSERVERS_MAX: NonZeroUsize = NonZeroUsize::new(200_000).expect("more than 0");
-/// Max-Age of notifications: a device that has heard nothing for so long observes again.
+/// The Max-Age of notifications. A device that receives nothing for this long observes again.
 const FRESH_SECONDS: u32 = 300;
-/// An attribute is at most so many segments below its resource.
+/// Maximum number of path segments between a resource and its attribute.
 const ATTRIBUTE_DEPTH: usize = 3;
 /// One in this many egress slots may wait for the acknowledgement of an observer.
 const WAITING_SHARE: usize = 4;
@@ -46,7 +48,7 @@ const SWEEP_EVERY: Duration = Duration::from_secs(30);
 pub(super) struct Observers {
     tree: Arc<Tree>,
     guard: Arc<Guard>,
-    /// Knows the addresses that may be called.
+    /// Decides which addresses the edge may send to.
     contacts: Client,
     block_bytes: usize,
     observations: Mutex<LruCache<ObservationKey, Arc<Observation>>>,
@@ -77,13 +79,14 @@ impl Observers {
         observers
     }
 
-    /// Returns true for a request that begins or ends an observation.
+    /// Returns true for a request that registers or cancels an observation.
     pub(super) fn is_meant(request: &Message) -> bool {
         let is_first_block = Block::of(request, option::BLOCK2).is_none_or(|block| block.offset == 0);
         request.code == Code::GET && request.value(option::OBSERVE).is_some() && is_first_block
     }
 
-    /// Answers a GET, and begins or ends its observation. What cannot be observed gets the answer without Observe.
+    /// Handles a GET, and registers or cancels its observation. If the target cannot be observed, the response has no
+    /// Observe option.
     pub(super) async fn answer(
         self: &Arc<Self>,
         request: Message,
@@ -111,7 +114,7 @@ impl Observers {
         // The owner of the resource can read the contact, and could guess a password from its reference.
         let contact = contact.of(&entity, (!has_password).then_some(&credential));
         let instances = instances_of(&target);
-        // Before the answer is read, so that no instance falls between it and the subscription.
+        // Read before the response, so that no instance is missed between the response and the subscription.
         let newest = match &instances {
             Some(instances) => {
                 self.ask(Method::Retrieve, instances.child("latest"), &entity, Body::None).await.body
@@ -206,7 +209,7 @@ impl Observers {
         let observation = Arc::new(observation);
         let displaced = self.observations.lock().push(observation.key(), Arc::clone(&observation));
         displaced.into_iter().for_each(|(_, older)| older.stop.cancel());
-        // The key of a DTLS session ends the whole session instead.
+        // For DTLS, an invalid key closes the whole session instead.
         if observation.contact.transport != Transport::Dtls {
             let following = Arc::clone(self).follow_credential(Arc::clone(&observation));
             tokio::spawn(self.stop.clone().run_until_cancelled_owned(following));
@@ -220,7 +223,7 @@ impl Observers {
         }
     }
 
-    /// Stops an observation and forgets it. Returns false if it had already been replaced or removed.
+    /// Stops and removes an observation. Returns false if it had already been replaced or removed.
     fn remove(&self, observation: &Arc<Observation>) -> bool {
         observation.stop.cancel();
         let key = observation.key();
@@ -235,7 +238,7 @@ impl Observers {
         let Some(subscription) = observation.subscription.lock().clone() else { return };
         let status =
             self.ask(Method::Delete, subscription.clone(), &observation.entity, Body::None).await.status;
-        debug!(%subscription, ?status, "an observation has ended");
+        debug!(%subscription, ?status, "CoAP observation ended");
         if matches!(status, StatusCode::Ok | StatusCode::NotFound) {
             self.remove(observation);
         }
@@ -254,8 +257,8 @@ impl Observers {
         }
     }
 
-    /// Sends a request to the subscriptions of the resource that a target is, or is a part of. Returns that collection and the
-    /// status of its response.
+    /// Sends a request to the subscriptions collection of the target, or of the resource that contains it. Returns that
+    /// collection and the response status.
     async fn at_subscriptions<F: Future<Output = ResponsePrimitive>>(
         &self,
         target: &Path,
@@ -269,7 +272,7 @@ impl Observers {
             let collection = resource.child("subscriptions");
             let answer = ask(collection.clone()).await;
             let status = answer.status;
-            debug!(%resource, ?status, answer.info, "the subscription of an observer was asked for");
+            debug!(%resource, ?status, answer.info, "sent a subscription request for a CoAP observer");
             if !matches!(status, StatusCode::NotFound | StatusCode::MethodNotAllowed | StatusCode::BadRequest)
             {
                 return Some((collection, status));
@@ -286,7 +289,7 @@ impl Observers {
     }
 }
 
-/// Returns the contentInstances of a target that is the latest of them, or a part of it.
+/// Returns the contentInstances collection if the target is its latest instance or a part of that instance.
 fn instances_of(target: &Path) -> Option<Path> {
     let end = target
         .segments()
@@ -295,7 +298,7 @@ fn instances_of(target: &Path) -> Option<Path> {
     Some(Path::from_segments(target.segments()[..=end].to_vec()))
 }
 
-/// Returns the subscription of an observer. It leaves out the instances up to `newest`.
+/// Returns the subscription for an observer, which excludes the instances up to `newest`.
 fn subscription(contact: &Contact, newest: &Body) -> Representation {
     let mut subscription = Representation::new(ResourceType::Subscription);
     subscription.set("id", Value::Text(contact.name()));
@@ -331,7 +334,8 @@ fn state_of(response: &Message) -> Bytes {
     )
 }
 
-/// Makes a response one of an observation. Its number follows the clock, so that any edge can send the next one.
+/// Adds the Observe and Max-Age options. The sequence number is derived from the clock, so that any edge can send the
+/// next notification.
 fn mark(response: &mut Message) {
     let ticks = clock::since_1970().as_micros() / 64 % (1 << 24);
     response.set_number(option::OBSERVE, u32::try_from(ticks).expect("24 bits"));

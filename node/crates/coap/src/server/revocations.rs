@@ -12,12 +12,12 @@ use tokio::{
 };
 use tracing::{debug, warn};
 
-/// Limit of keys or devices that are looked up again concurrently.
+/// Maximum number of concurrent lookups when keys or devices are revalidated.
 const LOOKUPS_MAX: usize = 32;
 /// Delay before the devices whose status is unknown are looked up again.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// Everything of the CoAP listeners that follows the cluster's revocations.
+/// The parts of the CoAP listeners that apply the cluster's revocations.
 pub(super) struct Revocations {
     pub(super) removals: Arc<Removals>,
     pub(super) sessions: Option<Arc<KeyedSessions>>,
@@ -52,7 +52,7 @@ impl KeyedSessions {
         Arc::new(KeyedSessions { keys, listener, removals, removal: Notify::new() })
     }
 
-    /// Closes the sessions of listed keys that become invalid, until it is dropped.
+    /// Closes the sessions of listed keys that become invalid, until the future is dropped.
     pub(super) async fn follow(self: Arc<Self>, credentials: watch::Receiver<Arc<SharedConfig>>) {
         tokio::join!(self.follow_file(credentials), self.follow_removals());
     }
@@ -76,7 +76,7 @@ impl KeyedSessions {
         }
     }
 
-    /// Runs in its own task, because the look-ups must not delay the next revocations.
+    /// Runs in its own task, because the lookups must not delay later revocations.
     async fn follow_removals(&self) {
         loop {
             self.removal.notified().await;
@@ -99,7 +99,7 @@ impl KeyedSessions {
                 match result {
                     Ok(identity) => removed.extend(identity),
                     Err(error) => {
-                        debug!(%error, "the status of a device could not be looked up");
+                        debug!(%error, "failed to look up the status of a device");
                         is_complete = false;
                         break;
                     }
@@ -133,7 +133,8 @@ impl KeyedSessions {
         }
     }
 
-    /// Ends the sessions whose keys cannot be confirmed, when it is no longer known what was revoked.
+    /// Revalidates all cluster keys after revocations may have been missed, and closes the sessions whose keys cannot
+    /// be confirmed.
     async fn look_up_again(&self) {
         let owners = self.listener.owners().into_iter().filter(|owner| owner.origin.is_some());
         let checks = stream::iter(owners).map(|owner| async move {

@@ -1,4 +1,4 @@
-//! Requests to the resource tree: each is translated into one of HTTP, and answered like that one.
+//! Requests to the resource tree. Each is translated to HTTP and handled like an HTTP request.
 
 use super::identity::{LinkIdentity, PROVED};
 use crate::{
@@ -29,10 +29,10 @@ pub(super) struct Tree {
     pub(super) forwarder: Forwarder,
     pub(super) removals: Arc<Removals>,
     identity: Arc<dyn Identity>,
-    /// The entities that are known by their address.
+    /// The entities that are identified by source address.
     sources: HashMap<IpAddr, Entity>,
     for_applications: Arc<CountingService<WebService>>,
-    /// For SCLs, whose requests are those of mId.
+    /// For SCLs, whose requests use the mId reference point.
     for_scls: Arc<CountingService<WebService>>,
 }
 
@@ -70,7 +70,7 @@ impl Tree {
         }
     }
 
-    /// Returns the entity that the key of a session proves, or that is known by the address of a plain peer.
+    /// Returns the entity that the session's key authenticates, or that a plain peer's address identifies.
     pub(super) fn proved_entity(&self, link: &Link) -> Option<Entity> {
         match link.owner() {
             Some(owner) => Some(self.scl.entity(&owner.entity)),
@@ -125,7 +125,8 @@ impl Tree {
         }
     }
 
-    /// Answers a GET that does not count against the rate limits: it reads a notification, or has been counted already.
+    /// Handles a GET that does not count against the rate limits, because it reads for a notification or was already
+    /// counted.
     pub(super) async fn answer_unmetered(
         &self,
         message: Message,
@@ -175,7 +176,8 @@ impl Tree {
         answer
     }
 
-    /// Returns the present ETag of the target, if the request has its hash in If-Match. The write then has it as its condition.
+    /// Returns the target's current HTTP ETag if If-Match contains its hash. That ETag becomes the write's
+    /// precondition.
     async fn matching_tag(
         &self,
         message: &Message,
@@ -186,7 +188,7 @@ impl Tree {
         if message.values(option::IF_MATCH).any(Bytes::is_empty) {
             return Ok(HeaderValue::from_static("*"));
         }
-        // Each format has an ETag of its own.
+        // Each format has its own ETag.
         for accept in ["application/xml, */*;q=0.1", "application/json, */*;q=0.1"] {
             let mut read = write.clone().map(|_| Bytes::new());
             *read.method_mut() = Method::GET;
@@ -202,7 +204,7 @@ impl Tree {
                 return Ok(tag.clone());
             }
         }
-        Err(Message::diagnostic(Code::PRECONDITION_FAILED, "If-Match: the resource has another ETag").into())
+        Err(Message::diagnostic(Code::PRECONDITION_FAILED, "If-Match: does not match the resource's ETag").into())
     }
 
     async fn respond(

@@ -1,10 +1,11 @@
-//! The readers of CoAP, with damaged input, and its transports. Real clients are in cluster-tests/tests/coap.
+//! Tests of the CoAP parsers with corrupt input, and of the transports. Real clients are tested in
+//! cluster-tests/tests/coap.
 
 mod readers;
 mod transports;
 
 #[test]
-fn a_message_may_be_cut_or_damaged_anywhere() {
+fn a_message_may_be_truncated_or_corrupted_anywhere() {
     let whole = b"\x42\x02\x12\x34to\xb3m2m\x0capplications\x11\x32\x33a=b\xd1\xef\x02\xff{}";
     assert!(banyan_coap::protocol::Message::from_datagram(whole[..].into()).is_ok());
     for position in 0..whole.len() {
@@ -17,7 +18,7 @@ fn a_message_may_be_cut_or_damaged_anywhere() {
 
 #[test]
 fn blocks_may_come_in_any_order_and_size() {
-    // The first, the second and the last of 16 octets, and the first and the last of 32.
+    // The first, second and last block of 16 bytes, and the first and last block of 32 bytes.
     let blocks =
         [[0, 0, 0x08, 1, 0], [0, 0, 0x18, 1, 0], [0, 0, 0x20, 1, 0], [0, 0, 0x09, 2, 0], [0, 0, 0x11, 1, 0]];
     for order in 0..5_usize.pow(4) {

@@ -1,6 +1,6 @@
-//! The handshake with a peer that has proved its address.
+//! The handshake with a peer whose address is verified.
 //!
-//! An unknown identity gets a random key, so that it fails exactly like a wrong key: in silence.
+//! An unknown identity gets a random key, so that it fails exactly like a wrong key: without a response.
 
 use super::{
     DtlsListener,
@@ -24,12 +24,13 @@ use std::{
 use tokio::{sync::mpsc, time::timeout};
 use zeroize::Zeroizing;
 
-/// The suite that CoAP demands comes first: its records are the shortest. LwM2M also demands the last one.
+/// The suite that CoAP requires comes first, because its records are the shortest. LwM2M also requires the last suite.
 const SUITES: &str = "PSK-AES128-CCM8:PSK-AES128-CCM:PSK-AES128-GCM-SHA256:PSK-AES128-CBC-SHA256";
-/// `SSL_OP_NO_ENCRYPT_THEN_MAC`. With that extension a record with a wrong MAC ends the session, and anybody can send one.
+/// `SSL_OP_NO_ENCRYPT_THEN_MAC`. With that extension, a record with a wrong MAC closes the session, and anyone can send
+/// such a record.
 const NO_ENCRYPT_THEN_MAC: SslOptions = SslOptions::from_bits_retain(1 << 19);
 const MTU: u32 = 1_200;
-/// Interval at which OpenSSL may repeat its messages.
+/// Interval at which OpenSSL can retransmit its messages.
 const TICK: Duration = Duration::from_secs(1);
 
 type KeySlot = Arc<OnceLock<Zeroizing<Vec<u8>>>>;
@@ -59,7 +60,7 @@ impl Context {
         );
         context.set_session_cache_mode(SslSessionCacheMode::OFF);
         context.set_mode(SslMode::RELEASE_BUFFERS);
-        // The listener has sent and checked the real cookie; OpenSSL's own HelloVerifyRequest goes nowhere.
+        // The listener has sent and checked the real cookie; OpenSSL's own HelloVerifyRequest is discarded.
         context.set_cookie_generate_cb(|_, _| Ok(1));
         context.set_cookie_verify_cb(|_, _| true);
         context.set_psk_server_callback(move |ssl, _, out| {
@@ -81,7 +82,7 @@ pub(super) struct Handshake<'a> {
     path: DatagramPath,
     stream: SslStream<Datagrams>,
     key: KeySlot,
-    /// The identity that the peer has named, and its owner if it is known.
+    /// The identity that the peer has presented, and its owner if known.
     claim: Option<(Vec<u8>, Option<PskOwner>)>,
     /// The listener's count of revocations before the key was looked up.
     revocations: u64,
@@ -114,14 +115,14 @@ impl<'a> Handshake<'a> {
         Ok(handshake)
     }
 
-    /// Takes the peer's datagrams until the handshake is complete. Its last messages are not sent yet.
+    /// Processes the peer's datagrams until the handshake is complete. The final flight is not sent yet.
     pub(super) async fn finish(
         mut self,
         datagrams: &mut mpsc::Receiver<Bytes>,
     ) -> Result<(SslStream<Datagrams>, PskOwner, u64), String> {
         loop {
             let datagram = match timeout(TICK, datagrams.recv()).await {
-                Ok(datagram) => Some(datagram.ok_or("the peer has begun another handshake")?),
+                Ok(datagram) => Some(datagram.ok_or("the peer started another handshake")?),
                 Err(_) => None,
             };
             let all = || records(datagram.as_deref().unwrap_or_default());
@@ -147,13 +148,13 @@ impl<'a> Handshake<'a> {
         }
     }
 
-    /// Returns false if the key cannot be looked up now; the peer then repeats its message.
+    /// Returns false if the key lookup failed; the peer then retransmits its message.
     async fn look_up(&mut self, identity: &[u8]) -> bool {
         self.revocations = self.listener.revocations.load(Ordering::Acquire);
         let owner = match self.listener.keys.find(identity, self.path.peer).await {
             Ok(owner) => owner,
             Err(why) => {
-                tracing::warn!(peer = %self.path.peer, why, "a key could not be looked up");
+                tracing::warn!(peer = %self.path.peer, why, "failed to look up a DTLS key");
                 return false;
             }
         };
@@ -163,10 +164,11 @@ impl<'a> Handshake<'a> {
         true
     }
 
-    /// Returns the owner of the key that the peer has proved. The key is looked up again if any key was revoked in the meantime.
+    /// Returns the owner of the key with which the peer authenticated. The key is looked up again if any key was
+    /// revoked in the meantime.
     async fn confirmed_owner(&mut self) -> Result<PskOwner, String> {
         let owner =
-            self.claim.take().and_then(|(_, owner)| owner).ok_or("a handshake without a known key")?;
+            self.claim.take().and_then(|(_, owner)| owner).ok_or("the handshake completed without a known key")?;
         let revocations = self.listener.revocations.load(Ordering::Acquire);
         if std::mem::replace(&mut self.revocations, revocations) == revocations {
             return Ok(owner);
@@ -190,13 +192,13 @@ impl<'a> Handshake<'a> {
 
     fn report_key(&mut self) -> Option<String> {
         let why = match &self.claim.as_ref()?.1 {
-            Some(owner) => format!("wrong key; the right one has {} octets", owner.key.len()),
+            Some(owner) => format!("wrong key; the expected key has {} bytes", owner.key.len()),
             None => "unknown identity".to_owned(),
         };
         Some(self.report(&why))
     }
 
-    /// Tells the operator, once, why the peer does not get in.
+    /// Reports to the operator, once, why the peer is rejected.
     fn report(&mut self, why: &str) -> String {
         if !std::mem::replace(&mut self.is_reported, true) {
             let identity = self.claim.as_ref().map_or(&[][..], |(identity, _)| identity);

@@ -10,13 +10,14 @@ const CLIENT_HELLO: u8 = 1;
 const SERVER_HELLO: u8 = 2;
 const HELLO_VERIFY_REQUEST: u8 = 3;
 const CLIENT_KEY_EXCHANGE: u8 = 16;
-/// Old clients ignore a HelloVerifyRequest with the version of DTLS 1.0, although the RFC recommends it.
+/// Old clients ignore a HelloVerifyRequest with version DTLS 1.0, although the RFC recommends that version.
 const DTLS_1_2: [u8; 2] = [0xfe, 0xfd];
 /// The version and the random number of a ClientHello.
 const RANDOM_END: usize = 34;
-/// The extension by which a client asks for short records (RFC 6066 4).
+/// The extension with which a client requests short records (RFC 6066 4).
 const MAX_FRAGMENT_LENGTH: u16 = 1;
-/// Limit of HelloVerifyRequests in one handshake. A client gets another one if its address or its edge changes.
+/// Maximum number of HelloVerifyRequests in one handshake. A client gets another one if its address or its edge
+/// changes.
 const COOKIES_MAX: u16 = 8;
 /// The end of a ClientHello: one cipher suite, no compression and no extensions.
 const SHORTEST_OFFER: [u8; 6] = [0, 2, 0xc0, 0xa8, 1, 0];
@@ -81,8 +82,8 @@ impl<'a> Record<'a> {
         rest.get(..usize::from(u16::from_be_bytes(*length)))
     }
 
-    /// Returns the start of a ClientHello. The first fragment is enough if it includes the cookie, so nothing is reassembled for
-    /// a source that has not proved its address.
+    /// Returns the start of a ClientHello. The first fragment is enough if it includes the cookie, so nothing is
+    /// reassembled for an unverified source.
     pub(super) fn client_hello(self) -> Option<ClientHello<'a>> {
         let (number, message) = self.first_fragment(CLIENT_HELLO)?;
         let (before, rest) = split_after_session_id(message)?;
@@ -130,15 +131,16 @@ fn split_after_session_id(hello: &[u8]) -> Option<(&[u8], &[u8])> {
 /// A ClientHello up to its cookie.
 pub(super) struct ClientHello<'a> {
     record: Record<'a>,
-    /// Its `message_seq`, which is the number of HelloVerifyRequests that the client has processed.
+    /// The `message_seq`, which is the number of HelloVerifyRequests that the client has processed.
     number: u16,
     before: &'a [u8],
     pub(super) cookie: &'a [u8],
 }
 
-/// The part of a handshake that was answered without state.
+/// The part of a handshake that was handled statelessly.
 pub(super) struct Prelude {
-    /// Stand-ins for the earlier ClientHellos. OpenSSL must see them to expect the message number of the present one.
+    /// Placeholders for the earlier ClientHellos. OpenSSL must see them to expect the message number of the current
+    /// one.
     pub(super) hellos: Vec<Vec<u8>>,
     /// The offset that gives the ServerHello the sequence number of the ClientHello (RFC 6347 4.2.1). With a lower number the
     /// client would drop it as a replay of a HelloVerifyRequest.
@@ -146,7 +148,7 @@ pub(super) struct Prelude {
 }
 
 impl ClientHello<'_> {
-    /// Returns what tells this handshake from others of the same client.
+    /// Returns the bytes that distinguish this handshake from others of the same client.
     pub(super) fn random(&self) -> &[u8] {
         &self.before[..RANDOM_END]
     }
@@ -155,7 +157,8 @@ impl ClientHello<'_> {
         let version = [self.record.header[1], self.record.header[2]];
         let body = [self.before, &[0], &SHORTEST_OFFER].concat();
         let hello = |number: u16| {
-            // A sequence that the client does not reach in its handshake, but within the window against replays.
+            // A sequence number that the client does not reach in its handshake, but that is within the anti-replay
+            // window.
             let sequence = self.record.sequence() + 32 + u64::from(number);
             whole_message(version, sequence, CLIENT_HELLO, number, &body)
         };

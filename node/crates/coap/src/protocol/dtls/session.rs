@@ -13,7 +13,7 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// The longest content of a record.
+/// Maximum length of a record's plaintext.
 const RECORD_BYTES_MAX: usize = 16 << 10;
 /// The most that OpenSSL lets encryption add to the content: the padding and the MAC.
 const OVERHEAD_MAX: usize = 256 + 64;
@@ -51,7 +51,7 @@ impl Write for Datagrams {
     }
 }
 
-/// Sends what OpenSSL has written.
+/// Sends the datagrams that OpenSSL has written.
 pub(super) fn flush(stream: &mut SslStream<Datagrams>, socket: &DatagramSocket, path: DatagramPath) {
     for datagram in std::mem::take(&mut stream.get_mut().output) {
         socket.send_or_drop(&datagram, path);
@@ -71,10 +71,10 @@ pub(in crate::protocol) struct Session {
 }
 
 struct State {
-    /// `None` once it is closed.
+    /// `None` once the session is closed.
     stream: Option<SslStream<Datagrams>>,
     path: DatagramPath,
-    /// The highest sequence of a record that it has opened.
+    /// The highest sequence number of a successfully decrypted record.
     sequence: u64,
     last_heard: Instant,
 }
@@ -101,7 +101,7 @@ impl Session {
         self.state.lock().last_heard
     }
 
-    /// Returns how far a record's sequence is ahead of the newest one; `None` if it is not.
+    /// Returns how far a sequence number is ahead of the highest one seen, or `None` if it is not ahead.
     pub(super) fn lead_of(&self, sequence: u64) -> Option<u64> {
         sequence.checked_sub(self.state.lock().sequence).filter(|lead| *lead > 0)
     }
@@ -110,7 +110,7 @@ impl Session {
         self.state.lock().stream.is_none()
     }
 
-    /// Tells the peer that it needs a new handshake.
+    /// Closes the session and notifies the peer, so that it starts a new handshake.
     pub(in crate::protocol) fn close(&self) {
         let mut state = self.state.lock();
         let Some(mut stream) = state.stream.take() else { return };
@@ -120,14 +120,14 @@ impl Session {
         }
     }
 
-    /// Ends it without a word, because its address has a new session or its peer has ended it.
+    /// Closes the session without notifying the peer, because its address has a new session or the peer has closed it.
     pub(super) fn discard(&self) {
         if self.state.lock().stream.take().is_some() {
             self.gauge.dec();
         }
     }
 
-    /// Sends what is left of the handshake.
+    /// Sends the final flight of the handshake.
     pub(super) fn flush(&self) {
         let State { stream, path, .. } = &mut *self.state.lock();
         stream.iter_mut().for_each(|stream| flush(stream, &self.socket, *path));
@@ -141,7 +141,8 @@ impl Session {
         Ok(())
     }
 
-    /// Returns the messages in a datagram; none if it is not of this session. If there are some, the peer is at `source` now.
+    /// Decrypts a datagram and returns its messages, or none if it belongs to another session. On success, `source`
+    /// becomes the peer's address.
     pub(super) fn open(&self, datagram: &Bytes, source: DatagramPath) -> Vec<Bytes> {
         let mut guard = self.state.lock();
         let state = &mut *guard;
@@ -170,11 +171,11 @@ impl Session {
                 break;
             }
         }
-        // Its last message of the handshake again, if the peer has not got it.
+        // Retransmits the final flight of the handshake if the peer has not received it.
         flush(stream, &self.socket, state.path);
         drop(guard);
         if let Some(end) = failure {
-            tracing::debug!(source = %source.peer, %end, "a DTLS session has ended");
+            tracing::debug!(source = %source.peer, %end, "DTLS session closed");
             self.close();
         }
         messages

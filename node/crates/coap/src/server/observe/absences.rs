@@ -13,7 +13,7 @@ const ABSENCE_MAX: Duration = Duration::from_secs(2 * super::FRESH_SECONDS as u6
 const RETRY_WITHIN: Duration = Duration::from_secs(120);
 const ABSENCES_MAX: NonZeroUsize = NonZeroUsize::new(200_000).expect("more than 0");
 
-/// The absent observers, by the addresses of their subscriptions.
+/// The absent observers, by subscription address.
 pub(super) struct Absences(Mutex<LruCache<String, Absence>>);
 
 struct Absence {

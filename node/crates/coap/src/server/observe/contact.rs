@@ -1,6 +1,6 @@
 //! The contact of an observer's subscription: `coap+observe://192.0.2.7:5683/?token=7a&path=m2m&path=..&accept=50&of=..`.
 //!
-//! It is stored, so its parts keep their names.
+//! Contacts are stored, so the parameter names must not change.
 
 use crate::protocol::{Code, Link, Message, mapping::entity_tag, option};
 use banyan_http::identity::CredentialRef;
@@ -11,7 +11,7 @@ use std::{fmt, net::SocketAddr};
 
 const DTLS: &str = "dtls.invalid";
 const TCP: &str = "tcp.invalid";
-/// Parameters that say who asks, or how the answer shall come. They are not stored.
+/// Parameters that identify the requester or select how the response is delivered. They are not stored.
 const NOT_STORED: [&str; 3] = ["requestingentity=", "authorization=", "x-etsi-"];
 
 pub(super) struct Contact {
@@ -19,7 +19,7 @@ pub(super) struct Contact {
     segments: Vec<String>,
     query: Vec<String>,
     accept: Option<u32>,
-    /// Tells the observers of one target apart.
+    /// Distinguishes the observers of one target.
     owner: String,
     /// The token of an observer over plain UDP, which the edge that resumes the observation has to check.
     pub(super) credential: CredentialRef,
@@ -31,7 +31,7 @@ pub(super) enum Transport {
         address: SocketAddr,
         token: Bytes,
     },
-    /// The owner of the key finds its subscription in its next session.
+    /// The key's owner finds the subscription again in its next session.
     Dtls,
     Tcp,
 }
@@ -59,7 +59,7 @@ impl Contact {
         }
     }
 
-    /// Makes it the contact of an entity with the credential that may be stored.
+    /// Binds the contact to an entity, and to a credential that is safe to store.
     pub(super) fn of(self, entity: &Entity, credential: Option<&CredentialRef>) -> Contact {
         let is_resumable = matches!(self.transport, Transport::Udp { .. });
         let credential = credential.filter(|_| is_resumable).cloned().unwrap_or_default();
@@ -95,12 +95,12 @@ impl Contact {
         })
     }
 
-    /// Returns the name of its subscription. The name stays the same if the observer renews its credential.
+    /// Returns the subscription's name, which stays the same if the observer renews its credential.
     pub(super) fn name(&self) -> String {
         format!("observer-{}", hash(&self.without_credential()))
     }
 
-    /// Returns the address of what is observed.
+    /// Returns the path of the observed resource.
     pub(super) fn path(&self) -> String {
         let escape = |segment: &String| {
             form_urlencoded::byte_serialize(segment.as_bytes()).collect::<String>().replace('+', "%20")
@@ -108,7 +108,7 @@ impl Contact {
         self.segments.iter().map(|segment| format!("/{}", escape(segment))).collect()
     }
 
-    /// Returns the GET of what is observed, with an instance in the place of the latest one.
+    /// Returns a GET for the observed resource, with `instance` substituted for `latest`.
     pub(super) fn request(&self, instance: Option<&str>) -> Message {
         let mut request = Message::new(Code::GET);
         let latest = self.segments.iter().rposition(|segment| segment == "latest");

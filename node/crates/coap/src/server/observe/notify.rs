@@ -1,4 +1,5 @@
-//! Turns the jobs of nodes into confirmable notifications (docs/decisions/0085-observers-do-not-hold-egress-slots.md).
+//! Turns the nodes' delivery jobs into confirmable notifications
+//! (docs/decisions/0085-observers-do-not-hold-egress-slots.md).
 //!
 //! A job waits only briefly for the acknowledgements, and only a part of the egress slots may wait at all. After that the
 //! notifications continue in the background, and the node's next retry of the job collects the result.
@@ -53,7 +54,7 @@ impl From<LinkError> for Failure {
 }
 
 impl Observers {
-    /// Sends the notifications of a job. `link_to` returns a way over plain UDP.
+    /// Sends the notifications of a job. `link_to` returns a plain UDP link.
     pub(in crate::server) async fn notify(
         self: &Arc<Self>,
         job: &DeliveryJob,
@@ -86,7 +87,7 @@ impl Observers {
         self.deliver(job, observation, is_last, limit).await
     }
 
-    /// Takes over an observer that no edge has, if it uses plain UDP and its credential is still valid.
+    /// Takes over an observer that no edge holds, if it uses plain UDP and its credential is still valid.
     async fn resume(
         self: &Arc<Self>,
         job: &DeliveryJob,
@@ -259,7 +260,7 @@ impl Observers {
             self.tree.answer_unmetered(request, &link, Some(&observation.entity)).await.message;
         if response.code.class() == 5 || response.code == Code::TOO_MANY_REQUESTS {
             return Err(Failure::Interrupted(
-                format!("the resource was read with {}", response.code),
+                format!("reading the observed resource failed with {}", response.code),
                 "failed",
             ));
         }
@@ -274,7 +275,7 @@ impl Observers {
         }
         let mut notification = Block { offset: 0, size: self.block_bytes, has_more: false }.cut(&response);
         notification.token = observation.token.clone();
-        // Only one block stays in memory while the observer is silent.
+        // Only one block stays in memory while the observer is unresponsive.
         notification.payload = Bytes::copy_from_slice(&notification.payload);
         drop(response);
         if !link.is_reliable() {
@@ -291,7 +292,7 @@ impl Observers {
     }
 }
 
-/// Has a resumed observer prove its address. Other observers have already done so.
+/// Verifies the address of a resumed observer. Other observers are already verified.
 async fn proved(link: &Link) -> Result<Link, LinkError> {
     for _ in 1..PING_ROUNDS {
         if let Ok(link) = link.proved().await {
@@ -301,7 +302,7 @@ async fn proved(link: &Link) -> Result<Link, LinkError> {
     link.proved().await
 }
 
-/// Returns the names of the instances in a notify, the oldest first.
+/// Returns the names of the instances in a notification, oldest first.
 fn instance_ids(job: &DeliveryJob) -> Vec<String> {
     let Some(What::Representation(wire)) = &job.what else { return Vec::new() };
     let collection = Representation::try_from(wire.clone())

@@ -13,7 +13,7 @@ pub(super) type ObservationKey = (Entity, String);
 
 pub(super) struct Observation {
     pub(super) contact: Contact,
-    /// The address of its subscription, once that is known to exist.
+    /// The path of the subscription, once it is known to exist.
     pub(super) subscription: Mutex<Option<Path>>,
     pub(super) token: Bytes,
     pub(super) entity: Entity,
@@ -29,7 +29,7 @@ pub(super) struct Progress {
     pub(super) link: Link,
     /// The hash of the state that the observer received last.
     pub(super) state: Bytes,
-    /// The last instance that the observer has acknowledged of a job that the node will repeat.
+    /// The last instance that the observer has acknowledged from a job that the node will retry.
     pub(super) last_instance: Option<String>,
     pub(super) phase: Phase,
 }
@@ -39,7 +39,8 @@ pub(super) enum Phase {
     Idle,
     /// The notifications of a job are being sent.
     Sending,
-    /// The observer acknowledged the notifications after their job had returned its slot, so the node will repeat that job.
+    /// The observer acknowledged the notifications after their job had released its slot, so the node will retry that
+    /// job.
     AcknowledgedLate,
 }
 

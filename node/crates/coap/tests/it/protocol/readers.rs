@@ -1,4 +1,4 @@
-//! The checks of the fuzz targets of CoAP.
+//! The checks of the CoAP fuzz targets.
 
 use banyan_coap::protocol::{Block, BlockStep, Blocks, Code, Message, mapping, option};
 use banyan_net::Budget;
@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 
 const BODY_BYTES_MAX: usize = 4_096;
 
-/// Panics if a datagram or a frame does not survive writing and reading, or cannot be translated.
+/// Panics if a datagram or a frame does not survive a round trip, or cannot be translated.
 pub(crate) fn message(octets: &[u8]) {
     if let Ok(message) = Message::from_datagram(Bytes::copy_from_slice(octets)) {
         assert_eq!(Message::from_datagram(message.to_datagram()).ok().as_ref(), Some(&message));
@@ -20,7 +20,8 @@ pub(crate) fn message(octets: &[u8]) {
     }
 }
 
-/// Takes each five octets for a block of one of two uploads. Panics if one is carried out with a gap, or is too large.
+/// Interprets every five bytes as a block of one of two uploads. Panics if an upload completes with a gap or is too
+/// large.
 pub(crate) fn blocks(octets: &[u8]) {
     let blocks = Blocks::new(Budget::new(1 << 20), BODY_BYTES_MAX);
     let content = |range: std::ops::Range<usize>| {
