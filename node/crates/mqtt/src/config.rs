@@ -6,10 +6,11 @@ use documented::DocumentedFields;
 use serde::{Deserialize, Serialize};
 use std::{net::SocketAddr, num::NonZeroU16};
 
-/// Smallest limit for packets: a topic of the longest kind must fit in.
+/// Lower bound for `packet_bytes_max`, so that a long topic fits.
 const PACKET_BYTES_MIN: usize = 1 << 10;
 
-/// Listeners for MQTT 3.1.1 and 5. Clients log in with the same credentials as over HTTP, and `[limits]` holds for them, too.
+/// Listeners for MQTT 3.1.1 and 5. Clients authenticate with the same credentials as over HTTP, and `[limits]` applies
+/// to them too.
 #[derive(Clone, Debug, Deserialize, Serialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct Mqtt {
@@ -17,33 +18,33 @@ pub struct Mqtt {
     pub listen: Option<SocketAddr>,
     /// Listener for MQTT over TLS, and WebSockets; usually port 8883. Needs `[tls]`. Default: none.
     pub listen_tls: Option<SocketAddr>,
-    /// A balancer in front of both listeners sends the address of each client by the PROXY protocol, version 1 or 2. The
-    /// limits for connections of one source are then the balancer's task. Default false.
+    /// Expect a PROXY protocol header (version 1 or 2) with the client's address from a load balancer on both
+    /// listeners. The load balancer must then enforce the per-source connection limits. Default false.
     pub proxy_protocol: bool,
     /// Expect the PROXY protocol header only on `listen_tls`, so that an Ingress or another HTTP proxy can use `listen`. Takes
     /// precedence over `proxy_protocol`. Default false.
     pub proxy_protocol_tls_only: bool,
-    /// Limit for a packet, in octets; a message above it is skipped and refused. Default 1 MiB.
+    /// Maximum packet size in bytes. A larger message is skipped and rejected. Default 1 MiB.
     pub packet_bytes_max: usize,
-    /// Limit of messages of one connection that are not stored yet, and of those that it has not acknowledged; further ones
-    /// wait. Default 100.
+    /// Maximum number of messages in flight per connection and direction: received but not yet stored, or sent but not
+    /// yet acknowledged. Further messages wait. Default 100.
     pub in_flight_max: NonZeroU16,
-    /// Limit of subscriptions of one connection. Default 1,000.
+    /// Maximum number of subscriptions per connection. Default 1,000.
     pub subscriptions_max: usize,
-    /// Topics whose messages are no values, with wildcards. They are acknowledged and dropped. Default: the log of ESPHome
-    /// and the lists of Zigbee2MQTT.
+    /// Topic filters whose messages are acknowledged and dropped instead of stored. Default: the ESPHome log and the
+    /// Zigbee2MQTT lists.
     pub ignored_topics: Vec<String>,
-    /// Topics that stand for others.
+    /// Rules that rename topics.
     pub topics: Vec<RenamedTopic>,
 }
 
-/// Topics of devices that cannot be changed, and the topic in their place.
+/// A rule that renames the topics of devices that cannot be reconfigured.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct RenamedTopic {
-    /// The topics, with wildcards: `tele/+/SENSOR`.
+    /// The topic filter to match, such as `tele/+/SENSOR`.
     pub from: String,
-    /// The topic in their place: each `+` stands for a level that matched, `#` for the rest.
+    /// The replacement topic. Each `+` is replaced by a matched level, and `#` by the remaining levels.
     pub to: String,
 }
 
@@ -104,15 +105,15 @@ impl Mqtt {
         let wrong = |setting, why| Err(ConfigError::Setting { setting, why });
         self.rules()?;
         if self.listen_tls.is_some() && config.tls.is_none() {
-            return wrong("mqtt.listen_tls", "[tls] must be set, too");
+            return wrong("mqtt.listen_tls", "requires a [tls] section");
         }
         if self.listen.is_some_and(|address| address.ip().is_unspecified()) && !config.plaintext_anywhere {
             let why =
-                "plain MQTT on every address of the machine: name one, or set plaintext_anywhere = true";
+                "plain MQTT would listen on all interfaces; specify one address, or set plaintext_anywhere = true";
             return wrong("mqtt.listen", why);
         }
         if self.listen.is_some() && !config.open && !config.plaintext_credentials {
-            let why = "passwords are taken over TLS only: set mqtt.listen_tls instead, or plaintext_credentials = true";
+            let why = "passwords are accepted only over TLS; use mqtt.listen_tls, or set plaintext_credentials = true";
             return wrong("mqtt.listen", why);
         }
         if self.packet_bytes_max < PACKET_BYTES_MIN {

@@ -1,5 +1,5 @@
-//! Messages of MQTT clients, and a list of those that were refused, for `banyan ctl edges`: in version 3.1.1 nobody else
-//! learns that a message was dropped.
+//! MQTT message counters, and a list of rejections for `banyan ctl edges`. MQTT 3.1.1 cannot report a rejected message
+//! to the client, so the list is the only record of it.
 
 use banyan_edge_core::metrics::{ProtocolMetrics, Totals};
 use banyan_metrics::{Histogram, Page, counters};
@@ -9,9 +9,9 @@ use parking_lot::Mutex;
 use std::{collections::HashMap, fmt, net::SocketAddr};
 use tracing::{debug, warn};
 
-/// Most entries in the list; a further one takes the place of the oldest.
+/// Maximum number of entries in the list. A new entry evicts the oldest.
 const REFUSALS_MAX: usize = 100;
-/// Most characters of a text that a client has sent.
+/// Maximum number of characters kept from client-supplied text.
 const TEXT_MAX: usize = 128;
 
 /// Counters for MQTT.
@@ -30,10 +30,10 @@ counters! {
         stored = "stored",
         /// Retained, and equal to the newest value.
         repeated = "repeated",
-        /// No values.
+        /// Acknowledged and dropped on purpose.
         ignored = "ignored",
         refused = "refused",
-        /// The cluster did not take them before their client had been gone for long.
+        /// Not stored before the timeout that follows the client's disconnect.
         lost = "lost",
     }
 }
@@ -42,7 +42,7 @@ counters! {
     /// Messages to subscribers by result.
     pub(crate) struct MqttDeliveryCounters {
         sent = "sent",
-        /// The subscriber has acknowledged newer ones, but not this one.
+        /// Dropped because the subscriber has acknowledged newer messages, but not this one.
         given_up = "given_up",
         /// Longer than the subscriber allows.
         too_long = "too_long",
@@ -65,7 +65,7 @@ impl ProtocolMetrics for MqttMetrics {
         )?;
         page.histogram(
             "edge_mqtt_message_seconds",
-            "How long it took until they were acknowledged.",
+            "Time from the arrival of an MQTT message to its acknowledgement.",
             &self.times,
         )
     }
@@ -95,15 +95,16 @@ impl Default for MqttMetrics {
     }
 }
 
-/// The latest refusals.
+/// The latest rejections.
 #[derive(Debug, Default)]
 pub(crate) struct MqttRefusals(Mutex<HashMap<RefusalKey, MqttRefusal>>);
 
-/// Entity, topic and reason. Many clients have another id each time.
+/// Entity, topic and reason. The client id is omitted, because many clients use a new one for each connection.
 type RefusalKey = (String, String, String);
 
 impl MqttRefusals {
-    /// Adds a refusal. `entity`: the user name of a client that may not log in. The topic is empty if no message was refused.
+    /// Records a rejection. For a failed login, `entity` is the user name. `topic` is empty unless a message was
+    /// rejected.
     pub(crate) fn add(&self, entity: &str, client_id: &str, source: SocketAddr, topic: &str, why: &str) {
         let [entity, client_id, topic, why] = [entity, client_id, topic, why].map(printable);
         let mut refusals = self.0.lock();
@@ -112,9 +113,9 @@ impl MqttRefusals {
         if is_new && refusals.len() >= REFUSALS_MAX {
             let oldest = refusals.iter().min_by_key(|(_, refusal)| refusal.at_ms).map(|(key, _)| key.clone());
             refusals.remove(&oldest.unwrap_or_default());
-            debug!(entity, client_id, topic, why, "MQTT refused");
+            debug!(entity, client_id, topic, why, "MQTT request rejected");
         } else if is_new {
-            warn!(entity, client_id, topic, why, "MQTT refused");
+            warn!(entity, client_id, topic, why, "MQTT request rejected");
         }
         let refusal = refusals.entry(key).or_default();
         let times = refusal.times + 1;
@@ -131,7 +132,7 @@ impl MqttRefusals {
     }
 }
 
-/// Returns the beginning of a text without characters that a terminal obeys.
+/// Truncates a text and removes control characters, which a terminal would interpret.
 fn printable(text: &str) -> String {
     text.chars().filter(|c| !c.is_control()).take(TEXT_MAX).collect()
 }
@@ -141,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn equal_refusals_are_counted_and_the_list_is_bounded() {
+    fn equal_rejections_are_counted_and_the_list_is_bounded() {
         let refusals = MqttRefusals::default();
         let source = SocketAddr::from(([192, 0, 2, 1], 7));
         for id in ["1", "2", "plug\u{1b}[2J"] {

@@ -1,12 +1,12 @@
-//! MQTT 3.1, 3.1.1 and 5: a connection as a machine without a socket.
+//! MQTT 3.1, 3.1.1 and 5: a connection as a state machine without I/O.
 //!
-//! [`Connection`] takes octets, and returns what the client wants as [`Event`]s. Their answers become octets again. Who
-//! drives it reads and writes the socket, stores messages and keeps the time.
+//! [`Connection`] consumes bytes, returns the client's requests as [`Event`]s, and encodes the responses. The caller
+//! reads and writes the socket, stores messages and supplies the time.
 //!
-//! [`TopicRules`] decide where the values of a topic go and under which topic they come back, [`log_in`] identifies clients as
-//! the HTTP binding does, and [`value::store`] makes a request of a message. What real clients send, and what they make of an answer, is tested in
-//! `tests/it/protocol.rs`: a refused message, for example, never ends its connection, because the client would send it first
-//! thing after each reconnect.
+//! [`TopicRules`] map topics to containers and back, [`log_in`] authenticates clients as the HTTP binding does, and
+//! [`value::store`] converts a message to a request. `tests/it/protocol.rs` covers what real clients send and how they
+//! react to responses. For example, a rejected message never closes the connection, because the client would resend it
+//! after every reconnect.
 
 mod codec;
 mod connect;
@@ -38,25 +38,25 @@ use std::{
     time::Duration,
 };
 
-/// Promise for a message, as the standard names it.
+/// The quality of service (delivery guarantee) of a message.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum QoS {
     /// 0
     AtMostOnce,
     /// 1
     AtLeastOnce,
-    /// 2, with four packets. A message may still come twice after a broken connection.
+    /// 2, with four packets. A message may still be duplicated after a broken connection.
     ExactlyOnce,
 }
 
-/// A message of a client.
+/// A message that a client has published.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Message {
-    /// As sent. It may be invalid; [`TopicRules::place`] refuses it then.
+    /// The topic as sent. If it is invalid, [`TopicRules::place`] rejects it.
     pub topic: String,
     /// The value.
     pub payload: Bytes,
-    /// Its media type, which clients of version 5 may name.
+    /// The media type, which MQTT 5 clients can specify.
     pub media_type: Option<String>,
     /// True if the client wants the message to be kept for later subscribers.
     pub is_retained: bool,
@@ -71,24 +71,24 @@ pub struct Receipt {
     has_release: bool,
 }
 
-/// Wish of a client to get the messages of some topics.
+/// A client's subscription to a topic filter.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Subscription {
-    /// The topics, with wildcards, as sent. [`TopicRules::filter`] reads them.
+    /// The topic filter as sent. [`TopicRules::filter`] parses it.
     pub filter: String,
-    /// The promise for each message.
+    /// The QoS of delivered messages.
     pub qos: QoS,
-    /// True if messages of this connection do not come back.
+    /// The No Local option: messages published on this connection are not delivered back.
     pub leaves_out_own: bool,
-    /// True if messages that were published with the retain flag have it also when they are new.
+    /// The Retain As Published option: new messages keep the retain flag with which they were published.
     pub keeps_retain_flag: bool,
-    /// Condition under which the retained messages come first.
+    /// The Retain Handling option.
     pub retained: RetainedWanted,
-    /// Number that comes with each message.
+    /// The subscription identifier, which is sent with each message.
     pub identifier: Option<NonZeroU32>,
 }
 
-/// When a subscription begins with the retained messages.
+/// When retained messages are sent for a subscription.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RetainedWanted {
     /// Each time that the client subscribes.
@@ -102,59 +102,59 @@ pub enum RetainedWanted {
 /// A message for a client.
 #[derive(Clone, Debug)]
 pub struct Delivery<'a> {
-    /// Its topic.
+    /// The topic.
     pub topic: &'a str,
     /// The value.
     pub payload: Bytes,
-    /// Its media type, which only version 5 has.
+    /// The media type, which only MQTT 5 carries.
     pub media_type: Option<&'a str>,
-    /// Its promise.
+    /// The QoS.
     pub qos: QoS,
     /// The retain flag.
     pub is_retained: bool,
-    /// True if an earlier connection of the client may have got it.
+    /// True if an earlier connection of the client may have received the message.
     pub is_again: bool,
     /// [`Subscription::identifier`].
     pub subscription: Option<NonZeroU32>,
 }
 
-/// The answer to a client that is let in.
+/// The response to an accepted CONNECT.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Acceptance<'a> {
-    /// The id that it left to the server.
+    /// The assigned client id, if the client sent none.
     pub client_id: Option<&'a str>,
-    /// True if all subscriptions of its last connection are still there: it will not subscribe again.
+    /// True if all subscriptions of the previous connection were restored. The client then does not resubscribe.
     pub is_session_present: bool,
-    /// Time for which its session is kept.
+    /// The session expiry interval.
     pub session_expiry: Duration,
 }
 
-/// Refusal of a message. The client gets it in version 5, the operator always.
+/// The rejection of a message. It is always reported to the operator, and to the client only in MQTT 5.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MessageRefusal {
-    /// The kind of reason, which has a code in version 5.
+    /// The category, which maps to an MQTT 5 reason code.
     pub cause: RefusalCause,
     /// The reason.
     pub why: String,
 }
 
-/// Kinds of reasons for which a message is refused.
+/// Categories of reasons for rejecting a message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RefusalCause {
     /// The topic can never be accepted.
     Topic,
-    /// The client may not write there.
+    /// The client lacks write permission.
     Right,
     /// The message is too large, or there are too many resources.
     Quota,
-    /// It is a shared subscription.
+    /// Shared subscriptions are not supported.
     Shared,
     /// Anything else.
     Other,
 }
 
 impl MessageRefusal {
-    /// Creates a refusal with its reason.
+    /// Creates a rejection with its reason.
     pub fn new(cause: RefusalCause, why: impl Into<String>) -> MessageRefusal {
         MessageRefusal { cause, why: why.into() }
     }
@@ -175,11 +175,11 @@ impl From<Refusal> for MessageRefusal {
     }
 }
 
-/// Answer to one filter of a SUBSCRIBE.
+/// The result for one filter of a SUBSCRIBE.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SubscriptionAnswer {
-    /// Its messages come, with this promise.
+    /// The subscription is granted with this QoS.
     Granted(QoS),
-    /// It is not possible.
+    /// The subscription is rejected.
     Refused(RefusalCause),
 }

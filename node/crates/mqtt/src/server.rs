@@ -1,9 +1,9 @@
-//! Devices and applications that publish values by MQTT, and subscribe to them. Browsers do so over WebSockets, at the same
-//! ports.
+//! The listeners for MQTT publishers and subscribers. Browsers connect to the same ports over WebSockets.
 //!
-//! A connection lives at the edge that took it. A message is stored in the tree before it is acknowledged, and subscribers get it
-//! from there. `clients` knows who is connected, `login` lets them in, `session` serves one connection, `writer` stores its
-//! messages, `subscriptions` has those that it gets, and `kept` the sessions that outlast their connections.
+//! A connection stays on the edge that accepted it. A message is stored in the tree before it is acknowledged, and
+//! subscribers receive it from there. `clients` tracks who is connected, `login` authenticates clients, `session`
+//! serves one connection, `writer` stores its messages, `subscriptions` supplies the messages that it receives, and
+//! `kept` stores persistent sessions.
 
 mod clients;
 mod keeper;
@@ -41,7 +41,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::info;
 use writer::{Outcome, Sender, Writer};
 
-/// Time for which the cluster is asked for one message under the same id, so that it is stored once.
+/// How long one message is retried under the same request id, which deduplicates it.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The listeners of `[mqtt]`.
@@ -57,37 +57,37 @@ pub struct MqttListeners {
 /// Parts that all connections share.
 struct Service {
     limits: Limits,
-    /// Time limit for a login, from the first octet to its answer.
+    /// Timeout from the first byte of a connection to the end of its CONNECT.
     login_timeout: Duration,
-    /// Limit for each connection.
+    /// Maximum number of subscriptions per connection.
     subscriptions_max: usize,
     /// The setting `mqtt.listen`.
     plain_address: Option<SocketAddr>,
     guard: Arc<Guard>,
     clients: Arc<Clients>,
     metrics: Arc<MqttMetrics>,
-    /// Counts what the shared limits reject.
+    /// Counts rejections caused by the shared limits.
     refused: Arc<RefusalCounters>,
     stop: CancellationToken,
     /// Parts that exist once the cluster is known.
     cluster: OnceOpen<Arc<Cluster>>,
 }
 
-/// The way to the cluster.
+/// The parts that access the cluster.
 struct Cluster {
     identity: Arc<dyn Identity>,
-    /// True in open mode: every client speaks for the operator.
+    /// True in open mode, in which every client acts as the operator.
     is_open: bool,
     rules: TopicRules,
     writer: Arc<Writer>,
     guard: Arc<Guard>,
-    /// For observers.
+    /// For watches.
     client: banyan_client::Client,
     budget: Budget,
 }
 
 impl Service {
-    /// Counts what became of a message.
+    /// Counts the outcome of a message.
     fn count(&self, sender: &Sender, topic: &str, outcome: &Outcome) {
         let messages = &self.metrics.messages;
         let counter = match outcome {
@@ -106,7 +106,7 @@ impl Service {
         counter.inc();
     }
 
-    /// Tells the operator that something was refused.
+    /// Reports a rejection to the operator.
     fn report(&self, sender: &Sender, topic: &str, why: &str) {
         let Sender { client, id, peer, .. } = sender;
         self.metrics.refusals.add(&client.entity.0, id, peer.address, topic, why);
@@ -154,12 +154,12 @@ impl Inbound for MqttListeners {
             [(self.plain.take(), Some(without_tls)), (self.tls.take(), edge.tls_of("mqtt.listen_tls"))]
         {
             let (Some(port), Some(mut channel)) = (port, channel) else { continue };
-            info!(address = %port.address, "{} takes MQTT", port.setting);
+            info!(address = %port.address, "{} accepts MQTT", port.setting);
             let mut acceptor = edge.acceptor();
             let is_proxied = self.settings.is_proxied(channel.shakes_hands());
             if is_proxied {
                 channel = Arc::new(Proxied(channel));
-                // All connections come from the balancer.
+                // All connections come from the load balancer.
                 acceptor = Acceptor { source_connections_max: 0, source_half_open_max: 0, ..acceptor };
             }
             if is_proxied || !channel.shakes_hands() {

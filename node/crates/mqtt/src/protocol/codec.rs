@@ -1,4 +1,4 @@
-//! Packets in both versions, by `rmqtt-codec`, which only this module names.
+//! Encodes and decodes the packets of both versions with `rmqtt-codec`.
 
 mod expiry;
 mod five;
@@ -25,7 +25,7 @@ use std::{
 };
 use tokio_util::codec::{Decoder, Encoder};
 
-/// Most topics for which a client may use a number.
+/// Maximum number of topic aliases per client.
 pub(super) const ALIASES_MAX: u16 = 32;
 /// Largest Remaining Length that a packet can have (MQTT 5, 1.5.5).
 const REMAINING_LENGTH_MAX: usize = 268_435_455;
@@ -42,9 +42,9 @@ pub(super) enum Packet {
     },
     /// PUBREL: the second half of QoS 2.
     Release(NonZeroU16),
-    /// PUBACK or PUBCOMP: a message to the client has arrived.
-    Arrived(NonZeroU16),
-    /// PUBREC: the first half of that with QoS 2.
+    /// PUBACK or PUBCOMP: the client has acknowledged a message.
+    Ack(NonZeroU16),
+    /// PUBREC: the first half of a QoS 2 acknowledgement.
     Received(NonZeroU16),
     Subscribe {
         id: NonZeroU16,
@@ -70,7 +70,7 @@ pub(super) enum Answer<'a> {
         limits: Limits,
     },
     Refused(&'a LoginRefusal),
-    /// A CONNACK for a client that is above a limit, with the reason.
+    /// A CONNACK for a client that exceeds a limit, with the reason.
     OverQuota(&'a str),
     Acknowledged {
         receipt: Receipt,
@@ -78,7 +78,7 @@ pub(super) enum Answer<'a> {
     },
     /// PUBCOMP.
     Completed(NonZeroU16),
-    /// A message, with its id unless that is QoS 0.
+    /// A PUBLISH, with its packet id unless the QoS is 0.
     Deliver(&'a Delivery<'a>, Option<NonZeroU16>),
     /// PUBREL.
     Released(NonZeroU16),
@@ -87,7 +87,7 @@ pub(super) enum Answer<'a> {
         answers: &'a [SubscriptionAnswer],
         why: &'a str,
     },
-    /// True for each filter that there was.
+    /// UNSUBACK, with true for each filter that was subscribed.
     Unsubscribed {
         id: NonZeroU16,
         answers: &'a [bool],
@@ -109,7 +109,7 @@ pub(super) enum Codec {
     },
     Five {
         codec: v5::Codec,
-        /// Longest packet that the client takes.
+        /// The client's maximum packet size.
         packet_bytes_max: usize,
     },
 }
@@ -121,7 +121,7 @@ impl Codec {
         octets: &mut BytesMut,
         length: usize,
     ) -> Result<(Codec, Login), Fault> {
-        let not_first = || Fault::protocol("the first packet is no CONNECT");
+        let not_first = || Fault::protocol("the first packet is not a CONNECT");
         match prepared.version {
             Version::Three => {
                 let mut codec = v3::Codec::new(0);
@@ -203,7 +203,7 @@ fn is_encodable(delivery: &Delivery<'_>, id: Option<NonZeroU16>) -> bool {
 }
 
 fn password(octets: Bytes) -> Result<Secret, Fault> {
-    let text = String::from_utf8(octets.into()).map_err(|_| Fault::protocol("the password is not UTF-8"))?;
+    let text = String::from_utf8(octets.into()).map_err(|_| Fault::protocol("the password is not valid UTF-8"))?;
     Ok(Secret(text))
 }
 

@@ -1,48 +1,48 @@
-//! CONNECT, with which a client logs in.
+//! The CONNECT packet.
 
 use super::{Message, fault::Fault};
 use banyan_http::identity::Secret;
 use std::{num::NonZeroU16, time::Duration};
 
-/// Longest time for which a session is kept without a connection, and that for clients of version 3, which name none.
+/// Maximum session expiry interval. It also applies to MQTT 3 clients, which cannot specify one.
 pub const SESSION_EXPIRY_MAX: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
 /// Set by Mosquitto in the protocol level of its bridges.
 const BRIDGE: u8 = 0x80;
-/// Flag of a client that wants a new session.
+/// The Clean Session (Clean Start) flag.
 const IS_CLEAN: u8 = 0b10;
 
-/// Request of a client to log in.
+/// The contents of a client's CONNECT.
 #[derive(Clone, Debug)]
 pub struct Login {
-    /// Empty if the client leaves the choice to the server.
+    /// Empty if the server is to assign the id.
     pub client_id: String,
-    /// The user, if the client names one.
+    /// The user name, if there is one.
     pub user: Option<String>,
     /// The password, if there is one.
     pub password: Option<Secret>,
     /// True if the client wants a new session.
     pub is_clean: bool,
-    /// Time for which the session is kept without a connection; zero: it ends with the connection.
+    /// How long the session persists without a connection. With zero, it ends with the connection.
     pub session_expiry: Duration,
-    /// `None`: the client may be silent forever.
+    /// `None` disables the keep-alive timeout.
     pub keep_alive: Option<Duration>,
-    /// Most messages to the client that it has not acknowledged, if it names a number.
+    /// The client's Receive Maximum: the number of unacknowledged messages that it accepts.
     pub in_flight_max: Option<NonZeroU16>,
-    /// Message to publish if the client disappears.
+    /// The message to publish if the connection is lost.
     pub will: Option<Will>,
 }
 
-/// Message that is published if the client disappears.
+/// A message that is published if the client's connection is lost.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Will {
     /// The message.
     pub message: Message,
-    /// Time in which the client may come back first.
+    /// The will delay, during which the client can reconnect to cancel the will.
     pub delay: Duration,
 }
 
-/// Refusal of a login.
+/// The rejection of a CONNECT.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LoginRefusal {
     /// The password or token is not accepted.
@@ -59,7 +59,7 @@ impl LoginRefusal {
     }
 }
 
-/// Versions of MQTT.
+/// MQTT versions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Version {
     /// 3.1 and 3.1.1.
@@ -67,7 +67,7 @@ pub(super) enum Version {
     Five,
 }
 
-/// Facts of a CONNECT that its decoder does not tell.
+/// Properties of a CONNECT that the decoder does not report.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Prepared {
     pub(super) version: Version,
@@ -76,8 +76,8 @@ pub(super) struct Prepared {
     pub(super) is_version_3_1: bool,
 }
 
-/// Reads the version of a whole CONNECT, and makes legal ones decodable: the decoder knows no bridges, and no client of
-/// version 5 that leaves its id to the server and continues a session, as paho does when it reconnects.
+/// Reads the version of a complete CONNECT, and patches legal packets that the decoder would reject: those of bridges,
+/// and those of MQTT 5 clients that resume a session with an empty client id, as paho does when it reconnects.
 pub(super) fn prepare(packet: &mut [u8]) -> Result<Prepared, Fault> {
     let malformed = || Fault::malformed("a CONNECT");
     let length_bytes = packet.iter().skip(1).take_while(|octet| **octet & 0x80 != 0).count() + 1;

@@ -1,4 +1,4 @@
-//! One connection: octets in, events out, and answers as octets.
+//! One connection: decodes bytes into events, and encodes responses.
 
 use super::{
     Acceptance, Delivery, Message, MessageRefusal, QoS, Receipt, Subscription, SubscriptionAnswer,
@@ -16,18 +16,18 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Octets to read at once from a client that is silent: thousands of these wait.
+/// Read size for an idle client. It is small because thousands of clients may be idle.
 const READ_MIN: usize = 256;
-/// Octets to read at once.
+/// Maximum read size.
 const READ_MAX: usize = 16 << 10;
 
-/// Octets for the client that are waiting while it gets no further messages.
+/// Size of the output buffer at which no further messages are delivered.
 const OUTPUT_MAX: usize = 16 << 10;
 
-/// Limit for all topics of a client that have numbers, in octets.
+/// Maximum total size of a client's aliased topics, in bytes.
 const ALIAS_BYTES_MAX: usize = 16 << 10;
 
-/// A connection from its first octet on.
+/// The state of a connection, from its first byte.
 #[derive(Debug)]
 pub struct Connection {
     limits: Limits,
@@ -36,70 +36,70 @@ pub struct Connection {
     codec: Option<Codec>,
     input: BytesMut,
     output: BytesMut,
-    /// Topics for which the client uses numbers, by these.
+    /// The topics, indexed by alias.
     aliases: Vec<Option<String>>,
-    /// Most messages that the client takes at once, if it has named a number.
+    /// The client's Receive Maximum, if it has sent one.
     in_flight_max: Option<NonZeroU16>,
     /// Messages to the client.
     window: Window,
     /// Longest time between two packets; `None`: no limit.
     silence_max: Option<Duration>,
     heard_at: Instant,
-    /// Time since which the packet at the beginning of the input is incomplete.
+    /// When the incomplete packet at the start of the input was first seen.
     incomplete_since: Option<Instant>,
-    /// True if the last octets filled the buffer, so that more are expected.
+    /// True if the last read filled the buffer, so that more data is expected.
     is_busy: bool,
 }
 
-/// What a client wants.
+/// A request from a client.
 #[derive(Debug)]
 pub enum Event {
-    /// To log in. Next come [`Connection::accept`] or [`Connection::refuse`]; until then nothing else is read.
+    /// A CONNECT. Call [`Connection::accept`] or [`Connection::refuse`] before reading anything else.
     Login(Box<Login>),
-    /// To publish a message, which [`Connection::acknowledge`] answers.
+    /// A PUBLISH. Respond with [`Connection::acknowledge`].
     Publish(Message, Receipt),
-    /// To publish a message that was larger than [`Limits::packet_bytes_max`], and was skipped.
+    /// A PUBLISH that exceeded [`Limits::packet_bytes_max`] and was skipped.
     TooLarge {
-        /// Its topic.
+        /// The message's topic.
         topic: String,
         /// For [`Connection::acknowledge`].
         receipt: Receipt,
     },
-    /// To get the messages of topics, which [`Connection::answer_subscribe`] answers.
+    /// A SUBSCRIBE. Respond with [`Connection::answer_subscribe`].
     Subscribe {
-        /// For the answer.
+        /// The packet id for the response.
         id: NonZeroU16,
         /// One for each filter.
         subscriptions: Vec<Subscription>,
     },
-    /// To get no more of them, which [`Connection::answer_unsubscribe`] answers.
+    /// An UNSUBSCRIBE. Respond with [`Connection::answer_unsubscribe`].
     Unsubscribe {
-        /// For the answer.
+        /// The packet id for the response.
         id: NonZeroU16,
         /// The filters, as sent with the subscriptions.
         filters: Vec<String>,
     },
-    /// To end the connection. `session_expiry`: a new one.
+    /// A DISCONNECT, optionally with a new session expiry interval.
     End(End, Option<Duration>),
 }
 
-/// How a client ended its connection.
+/// How a client disconnected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum End {
-    /// It needs its will no more.
+    /// The will is discarded.
     WithoutWill,
-    /// It wants its will to be published.
+    /// The will is published.
     WithWill,
 }
 
-/// Reason why this end closes a connection.
+/// The reason why the server closes a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Closing {
-    /// The server stops. Another one may take the client.
+    /// The server is shutting down. The client can connect to another one.
     Stop,
     /// The same client has another connection.
     Replaced,
-    /// The client has been silent for too long.
+    /// The keep-alive or packet timeout has expired.
     Silence,
     /// The client's credential is no longer valid, or its application was deleted.
     Revoked,
@@ -124,7 +124,7 @@ impl Connection {
         }
     }
 
-    /// Returns the buffer for octets from the client, with room for some. It has hardly any while the client is silent.
+    /// Returns the input buffer, with spare capacity for a read. The capacity is small while the client is idle.
     pub fn input(&mut self) -> &mut BytesMut {
         let wanted = match self.frames.missing(&self.input) {
             _ if self.input.is_empty() && !self.is_busy => READ_MIN,
@@ -135,34 +135,34 @@ impl Connection {
         &mut self.input
     }
 
-    /// Returns the number of octets that were received and not read.
+    /// Returns the number of bytes that were received but not yet decoded.
     pub fn unread(&self) -> usize {
         self.input.len()
     }
 
-    /// Returns the octets that are to be sent; who sends them removes them.
+    /// Returns the output buffer. The caller removes the bytes that it has sent.
     pub fn output(&mut self) -> &mut BytesMut {
         &mut self.output
     }
 
-    /// Returns the time at which a client that stays silent counts as lost: after one and a half times what it promised, or
-    /// earlier if it breaks off within a packet.
+    /// Returns the time at which an idle client counts as lost: after 1.5 times its keep-alive, or earlier if it stalls
+    /// within a packet.
     pub fn lost_at(&self) -> Option<Instant> {
         let silent = self.silence_max.map(|silence_max| self.heard_at + silence_max);
         let incomplete = self.incomplete_since.map(|since| since + self.limits.packet_timeout);
         [silent, incomplete].into_iter().flatten().min()
     }
 
-    /// Nothing was read from the client for a while, so its silence did not count.
+    /// Restarts the timeouts after a period in which the server did not read from the client.
     pub fn resume(&mut self, now: Instant) {
         self.heard_at = now;
         self.incomplete_since = self.incomplete_since.map(|_| now);
     }
 
-    /// Reads the next packet. `None`: more octets are needed.
+    /// Decodes the next packet. Returns `None` if more bytes are needed.
     ///
     /// # Errors
-    /// The connection must end; the client has been told if its version allows that.
+    /// The connection must be closed. The reason has been written to the output if the client's version supports that.
     pub fn read(&mut self, now: Instant) -> Result<Option<Event>, Fault> {
         self.is_busy = !self.input.is_empty() && self.input.len() == self.input.capacity();
         let event = self.next_event(now);
@@ -208,7 +208,7 @@ impl Connection {
                     return Ok(Some(Event::End(end, session_expiry)));
                 }
                 Packet::Release(id) => self.write(&Answer::Completed(id)),
-                Packet::Arrived(id) => self.window.remove(id),
+                Packet::Ack(id) => self.window.remove(id),
                 Packet::Received(id) => self.write(&Answer::Released(id)),
                 Packet::Ping => self.write(&Answer::Pong),
             }
@@ -217,7 +217,7 @@ impl Connection {
 
     fn first_packet(&mut self, frame: &Frame) -> Result<Event, Fault> {
         let Frame::Whole(length) = *frame else {
-            return Err(Fault::protocol("the first packet is no CONNECT"));
+            return Err(Fault::protocol("the first packet is not a CONNECT"));
         };
         let prepared = connect::prepare(&mut self.input[..length])?;
         let (codec, login) = Codec::connect(prepared, &mut self.input, length)?;
@@ -227,31 +227,31 @@ impl Connection {
         Ok(Event::Login(Box::new(login)))
     }
 
-    /// Puts the topic for which a number stands into a message, or remembers the number.
+    /// Replaces an empty topic with the topic of `alias`, or records a new alias.
     fn resolve(&mut self, alias: NonZeroU16, topic: &mut String) -> Result<(), Fault> {
         let invalid = |why: &str| Fault::new(DisconnectReasonCode::TopicAliasInvalid, why);
         if alias.get() > ALIASES_MAX {
-            return Err(invalid("the number of a topic is larger than the server allows"));
+            return Err(invalid(&format!("topic alias {alias} exceeds the maximum of {ALIASES_MAX}")));
         }
         let position = usize::from(alias.get()) - 1;
         if topic.is_empty() {
             let known = self.aliases.get(position).cloned().flatten();
-            *topic = known.ok_or_else(|| invalid("the number of a topic is unknown"))?;
+            *topic = known.ok_or_else(|| invalid(&format!("unknown topic alias {alias}")))?;
         } else {
             if self.aliases.len() <= position {
                 self.aliases.resize(position + 1, None);
             }
             self.aliases[position] = Some(topic.clone());
             if self.aliases.iter().flatten().map(String::len).sum::<usize>() > ALIAS_BYTES_MAX {
-                let why = format!("the topics with numbers have more than {ALIAS_BYTES_MAX} octets");
+                let why = format!("the aliased topics exceed {ALIAS_BYTES_MAX} bytes in total");
                 return Err(Fault::new(DisconnectReasonCode::QuotaExceeded, why));
             }
         }
         Ok(())
     }
 
-    /// Lets the client in. `last_id`: the ids of messages to the client begin after it. An earlier connection should not have
-    /// used the same ones, because the client may remember them from there.
+    /// Accepts the client. Outgoing packet ids start after `last_id`. They should differ from those of an earlier
+    /// connection, which the client may still remember.
     pub fn accept(&mut self, acceptance: &Acceptance<'_>, last_id: NonZeroU16) {
         let window_size =
             self.in_flight_max.unwrap_or(self.limits.in_flight_max).min(self.limits.in_flight_max);
@@ -260,44 +260,45 @@ impl Connection {
         self.write(&Answer::Accepted { acceptance, limits });
     }
 
-    /// Refuses the client. The connection must end.
+    /// Rejects the client. The connection must be closed.
     pub fn refuse(&mut self, refusal: &LoginRefusal) {
         self.write(&Answer::Refused(refusal));
     }
 
-    /// Rejects a client that is above a limit and may try again later. Only version 5 gets a CONNACK. The connection must close.
+    /// Rejects a client that exceeds a limit and may retry later. Only version 5 gets a CONNACK. The connection must be
+    /// closed.
     pub fn reject_over_quota(&mut self, why: &str) {
         self.write(&Answer::OverQuota(why));
     }
 
-    /// Confirms that a message is stored or refused. The answers must have the order of the messages (MQTT 3.1.1, 4.6).
+    /// Acknowledges a stored or rejected message. Acknowledgements must be in message order (MQTT 3.1.1, 4.6).
     pub fn acknowledge(&mut self, receipt: Receipt, refusal: Option<&MessageRefusal>) {
         if receipt.id.is_some() {
             self.write(&Answer::Acknowledged { receipt, refusal });
         }
     }
 
-    /// Answers a SUBSCRIBE, with an answer to each of its filters. `why`: the reason if one was refused.
+    /// Sends a SUBACK with one result per filter. `why` is the reason if a filter was rejected.
     pub fn answer_subscribe(&mut self, id: NonZeroU16, answers: &[SubscriptionAnswer], why: &str) {
         self.write(&Answer::Subscribed { id, answers, why });
     }
 
-    /// Answers an UNSUBSCRIBE: true for each filter that the client had.
+    /// Sends an UNSUBACK. `answers` has true for each filter that was subscribed.
     pub fn answer_unsubscribe(&mut self, id: NonZeroU16, answers: &[bool]) {
         self.write(&Answer::Unsubscribed { id, answers });
     }
 
-    /// Returns true while there is room for further messages to the client: it reads what it gets.
+    /// Returns true while the output buffer has capacity for more messages, which means that the client keeps up.
     pub fn has_room(&self) -> bool {
         self.output.len() < OUTPUT_MAX
     }
 
-    /// Returns false while so many answers are waiting for the client that nothing more should be read from it.
+    /// Returns false while so many responses are buffered that nothing more should be read from the client.
     pub fn has_room_for_answers(&self) -> bool {
         self.output.len() < 4 * OUTPUT_MAX
     }
 
-    /// Returns true if a message of this kind can be sent now, without more messages under way than the client takes.
+    /// Returns true if a message with this QoS can be sent now without exceeding the in-flight limit.
     pub fn may_deliver(&self, qos: QoS) -> bool {
         qos == QoS::AtMostOnce || !self.window.is_full()
     }
@@ -315,7 +316,8 @@ impl Connection {
         is_sent
     }
 
-    /// Makes room for messages if the client has acknowledged newer ones, but not the oldest. Returns the topic of that one.
+    /// If the window is full and the client has acknowledged newer messages but not the oldest, drops the oldest and
+    /// returns its topic.
     pub fn give_up(&mut self) -> Option<String> {
         self.window.give_up()
     }
@@ -325,12 +327,12 @@ impl Connection {
         self.window.sent()
     }
 
-    /// Returns how many of them are settled, counted up to the oldest one that is not.
+    /// Returns how many of the delivered messages are settled, counted up to the oldest unsettled one.
     pub fn settled(&self) -> u64 {
         self.window.settled()
     }
 
-    /// Tells the client why the connection ends now, if its version allows that.
+    /// Sends the reason for closing the connection, if the client's version supports that.
     pub fn close(&mut self, closing: Closing) {
         let (code, why) = match closing {
             Closing::Stop => (DisconnectReasonCode::ServerShuttingDown, ""),

@@ -1,17 +1,17 @@
-//! The error that ends a connection whose packets cannot be understood.
+//! The protocol error that closes a connection.
 
 use rmqtt_codec::{
     error::DecodeError,
     v5::{DisconnectReasonCode, ToReasonCode},
 };
 
-/// Reason why a connection ends: it cannot be understood any more.
+/// A protocol error, after which the connection must be closed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{why}")]
 pub struct Fault {
     pub(super) why: String,
     pub(super) code: DisconnectReasonCode,
-    /// Answer to the CONNECT that had the fault, if there is one for it.
+    /// The CONNACK to send if the error was in a CONNECT; may be empty.
     pub(super) connect_ack: &'static [u8],
 }
 
@@ -29,21 +29,21 @@ impl Fault {
     }
 
     pub(super) fn too_large(length: usize, allowed: usize) -> Fault {
-        let why = format!("a packet has {length} octets, {allowed} are allowed");
+        let why = format!("packet of {length} bytes exceeds the limit of {allowed} bytes");
         Fault::new(DisconnectReasonCode::PacketTooLarge, why)
     }
 
     pub(super) fn unsupported_version() -> Fault {
-        // Code 1 in version 3: a bridge of Mosquitto learns by it to try another version.
-        Fault { connect_ack: &[0x20, 2, 0, 1], ..Fault::protocol("neither MQTT 3.1, 3.1.1 nor 5") }
+        // Return code 1 of version 3, which makes a Mosquitto bridge try another version.
+        Fault { connect_ack: &[0x20, 2, 0, 1], ..Fault::protocol("unsupported protocol version; use MQTT 3.1, 3.1.1 or 5") }
     }
 
     pub(crate) fn second_connect() -> Fault {
-        Fault::protocol("a second CONNECT")
+        Fault::protocol("received a second CONNECT")
     }
 
     pub(crate) fn unexpected() -> Fault {
-        Fault::protocol("no client sends such a packet now")
+        Fault::protocol("unexpected packet type")
     }
 }
 

@@ -1,7 +1,7 @@
-//! Topics with wildcards, to which clients subscribe: where their containers are, and under which topic each one is known.
+//! Topic filters: which subtrees contain the matching containers, and under which topic each container is delivered.
 //!
-//! A message comes under a topic that leads to its container when the same client publishes there. If a rule of the settings
-//! leads there, it is the topic of the rule, which devices know.
+//! A message is delivered under a topic that maps to its container when the subscriber publishes to it. If a rule in
+//! the settings maps to the container, the rule's topic is used, because devices know that one.
 
 use super::{
     MessageRefusal, Place, RefusalCause, TopicRules, string,
@@ -9,13 +9,13 @@ use super::{
 };
 use banyan_model::{Entity, Path, Scl};
 
-/// First level of subscriptions that several clients share.
+/// The first level of a shared subscription.
 const SHARED: &str = "$share";
 
-/// Topics to which a client subscribes.
+/// A parsed topic filter.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TopicFilter {
-    /// As the client sent them.
+    /// The filter as sent.
     text: String,
     levels: Filter,
     /// Path of the client, if it is in this SCL.
@@ -24,7 +24,7 @@ pub struct TopicFilter {
 }
 
 impl TopicFilter {
-    /// Returns the paths at or below which all containers of these topics are, none of them below another one.
+    /// Returns the roots of the subtrees that contain all matching containers. The subtrees do not overlap.
     pub fn scopes(&self) -> &[Path] {
         &self.scopes
     }
@@ -33,14 +33,15 @@ impl TopicFilter {
         self.levels.0.iter().any(|level| is_wildcard(level))
     }
 
-    /// `levels`: those of a topic. Wildcards at the beginning do not stand for `$apps` (MQTT 3.1.1, 4.7.2).
+    /// Returns true if a topic with these levels matches. A leading wildcard does not match `$apps` (MQTT 3.1.1,
+    /// 4.7.2).
     fn matches(&self, levels: &[&str]) -> bool {
         let is_special = levels.first().is_some_and(|first| first.starts_with('$'));
         let is_open = self.levels.0.first().is_some_and(|first| is_wildcard(first));
         !(is_special && is_open) && self.levels.matches(levels)
     }
 
-    /// Returns a topic with the same outer slashes as these.
+    /// Returns a topic with the same leading and trailing slashes as the filter.
     fn topic(&self, levels: &[&str]) -> String {
         let first = if self.text.starts_with('/') { "/" } else { "" };
         let last = if self.text.ends_with('/') { "/" } else { "" };
@@ -49,20 +50,21 @@ impl TopicFilter {
 }
 
 impl TopicRules {
-    /// Reads the topics to which a client subscribes.
+    /// Parses a subscriber's topic filter.
     ///
     /// # Errors
-    /// There are no such topics, or it cannot subscribe to them.
+    /// The filter is invalid or not supported.
     pub fn filter(&self, scl: &Scl, subscriber: &Entity, text: &str) -> Result<TopicFilter, MessageRefusal> {
         let invalid = |why: &str| MessageRefusal::new(RefusalCause::Topic, format!("topic filter: {why}"));
         let levels = Filter::parse(without_outer_slashes(text)).map_err(|error| invalid(error.why))?;
         let own = scl.local_path(&subscriber.0);
         let mut filter = TopicFilter { text: text.to_owned(), levels, own, scopes: Vec::new() };
         match filter.levels.0[0].as_str() {
-            // Explorers ask for messages about the server, too, and wait if they are refused; there are none.
+            // Explorer tools also subscribe to `$SYS`, and hang if that is rejected. The filter is granted but matches
+            // nothing.
             SERVER => return Ok(filter),
             SHARED => {
-                let why = "shared subscriptions are not offered: subscribe without $share/";
+                let why = "shared subscriptions are not supported; subscribe without $share/";
                 return Err(MessageRefusal::new(RefusalCause::Shared, why));
             }
             _ => {}
@@ -77,10 +79,10 @@ impl TopicRules {
         };
         if !scopes.iter().all(Path::is_sound) {
             return Err(invalid(
-                "has too many levels, or one that is too long, `.`, `..` or has control characters",
+                "has too many levels, or a level that is `.`, `..`, too long or contains control characters",
             ));
         }
-        // Whatever is below a path follows it.
+        // Sorting puts each path directly before its descendants.
         scopes.sort();
         for scope in scopes {
             if !filter.scopes.last().is_some_and(|above| scope.is_below_or_at(above)) {
@@ -90,7 +92,7 @@ impl TopicRules {
         Ok(filter)
     }
 
-    /// Returns the paths at or below which the containers of topics with wildcards are.
+    /// Returns the roots of the subtrees that contain the containers of a wildcard filter.
     fn scopes(&self, filter: &TopicFilter) -> Result<Vec<Path>, &'static str> {
         let own = filter.own.as_ref().map(Path::segments);
         let rules = self.renamed.iter().filter(|(from, to)| is_reversible(from, to));
@@ -104,7 +106,7 @@ impl TopicRules {
         Ok(found)
     }
 
-    /// Returns the topic under which the subscriber knows a container; `None` if it has not subscribed to it.
+    /// Returns the topic under which a container is delivered, or `None` if the filter does not match it.
     pub fn topic(&self, filter: &TopicFilter, container: &Path) -> Option<String> {
         if !filter.has_wildcard() {
             return filter.scopes.contains(container).then(|| filter.text.clone());
@@ -121,7 +123,7 @@ impl TopicRules {
         found.map(|(levels, _)| filter.topic(&levels))
     }
 
-    /// Returns true if a message with this topic is stored by this rule, or by none.
+    /// Returns true if a message published to this topic would be mapped by `rule`, or by no rule for `None`.
     fn is_topic(&self, levels: &[&str], rule: Option<usize>) -> bool {
         self.renamed.iter().position(|(from, _)| from.matches(levels)) == rule
             && !self.ignored.iter().any(|ignored| ignored.matches(levels))
@@ -133,12 +135,12 @@ fn is_wildcard(level: &str) -> bool {
     matches!(level, "+" | "#")
 }
 
-/// Returns true if the topic of a device can be told from the one in its place.
+/// Returns true if the device's topic can be reconstructed from the replacement topic.
 fn is_reversible(from: &Filter, to: &Filter) -> bool {
     ["+", "#"].iter().all(|wildcard| from.count(wildcard) == to.count(wildcard))
 }
 
-/// Returns true if there are topics that match both.
+/// Returns true if some topic matches both filters.
 fn overlap(one: &[String], other: &[String]) -> bool {
     match (one, other) {
         ([], []) => true,
@@ -150,7 +152,7 @@ fn overlap(one: &[String], other: &[String]) -> bool {
     }
 }
 
-/// Returns the paths at or below which the containers of topics are. `own`: path of the client.
+/// Returns the roots of the subtrees that contain the matching containers. `own` is the client's path.
 fn scopes(own: Option<&[String]>, levels: &[String]) -> Result<Vec<Path>, &'static str> {
     let fixed: Vec<&str> =
         levels.iter().map(String::as_str).take_while(|level| !is_wildcard(level)).collect();
@@ -159,8 +161,8 @@ fn scopes(own: Option<&[String]>, levels: &[String]) -> Result<Vec<Path>, &'stat
         ([APPLICATIONS, application, containers @ ..], _) => {
             Ok(vec![container(&["applications", application], containers)])
         }
-        ([first, ..], _) if first.starts_with('$') => Err("begins with $, which only $apps/ may"),
-        // The SCL has containers of its own, which have one level.
+        ([first, ..], _) if first.starts_with('$') => Err("must not start with $, except for $apps/"),
+        // The SCL has its own containers, whose topics have one level.
         (_, Some([])) => {
             let of_scl = levels.len() == 1 || levels.len() == 2 && levels[1] == "#";
             let of_applications = levels.len() > 1 || levels[0] == "#";
@@ -179,11 +181,11 @@ fn scopes(own: Option<&[String]>, levels: &[String]) -> Result<Vec<Path>, &'stat
             Ok(scopes)
         }
         (containers, Some([collection, name])) => Ok(vec![container(&[collection, name], containers)]),
-        _ => Err("begins at an application; this client is none, so $apps/ must precede it"),
+        _ => Err("must start with $apps/ because the client is not a local application"),
     }
 }
 
-/// Returns the topics that lead to a container without a rule.
+/// Returns the topics that map to a container without a rule.
 fn names<'a>(own: Option<&[String]>, container: &'a Path) -> Vec<Vec<&'a str>> {
     let segments = container.segments();
     let above_count = if segments.first().is_some_and(|first| first == "containers") { 0 } else { 2 };
@@ -240,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_part_of_the_tree_is_observed() {
+    fn a_filter_watches_only_the_subtrees_that_it_can_match() {
         let rules = TopicRules::default();
         for (subscriber, text, expected) in [
             (HOME, "#", "/applications/home"),
@@ -262,16 +264,16 @@ mod tests {
             ("/m2m", "meter/+", "/applications/meter"),
             ("/m2m", "meter/power/#", "/applications/meter/containers/power"),
             ("/m2m/scls/gw", "a/#", "/scls/gw/containers/a"),
-            (HOME, "a/#/b", "topic filter: # can only be its last level"),
+            (HOME, "a/#/b", "topic filter: # must be the last level"),
             (HOME, "a+", "topic filter: a wildcard must be a whole level"),
             (HOME, "a//b", "topic filter: has an empty level"),
-            (HOME, "$other/#", "topic filter: begins with $, which only $apps/ may"),
+            (HOME, "$other/#", "topic filter: must not start with $, except for $apps/"),
         ] {
             assert_eq!(scopes(&rules, subscriber, text), expected, "{subscriber} {text}");
         }
-        assert!(scopes(&rules, "http://scl.example.com/app", "#").contains("$apps/ must precede it"));
+        assert!(scopes(&rules, "http://scl.example.com/app", "#").contains("must start with $apps/"));
         assert!(scopes(&rules, "http://scl.example.com/app", "$apps/#") == "/applications");
-        let shared = rules.filter(&scl(), &entity(HOME), "$share/group/#").expect_err("not offered");
+        let shared = rules.filter(&scl(), &entity(HOME), "$share/group/#").expect_err("not supported");
         assert_eq!(shared.cause, RefusalCause::Shared);
     }
 
@@ -286,14 +288,14 @@ mod tests {
         let Ok(Place::Container { path, .. }) = rules.place(&scl(), &entity(publisher), topic) else {
             panic!("{topic} has no container")
         };
-        let filter = rules.filter(&scl(), &entity(subscriber), text).expect("a sound filter");
+        let filter = rules.filter(&scl(), &entity(subscriber), text).expect("a valid filter");
         let topic = rules.topic(&filter, &path);
         assert!(topic.is_none() || filter.scopes.iter().any(|scope| path.is_below_or_at(scope)), "{path}");
         topic
     }
 
     #[test]
-    fn a_message_comes_under_the_topic_that_the_subscriber_would_use() {
+    fn a_message_is_delivered_under_the_topic_that_the_subscriber_would_use() {
         let rules = TopicRules::default();
         for (publisher, topic, subscriber, text, expected) in [
             (HOME, "tele/plug", HOME, "#", Some("tele/plug")),
@@ -314,7 +316,7 @@ mod tests {
             let heard = heard(&rules, publisher, topic, subscriber, text);
             assert_eq!(heard.as_deref(), expected, "{topic} to {subscriber} {text}");
         }
-        let filter = rules.filter(&scl(), &entity(HOME), "$apps/#").expect("sound");
+        let filter = rules.filter(&scl(), &entity(HOME), "$apps/#").expect("a valid filter");
         for container in ["$mqtt", "a%2Fb", "a%2B", "a%EF%BF%BF"] {
             let path = Path::parse(&format!("applications/home/containers/{container}")).expect("a path");
             assert_eq!(rules.topic(&filter, &path), None, "no topic leads to {path}");
@@ -322,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn devices_hear_the_topics_that_they_know() {
+    fn renamed_topics_are_delivered_under_their_original_names() {
         let rule = |from: &str, to: &str| TopicRule { from: from.to_owned(), to: to.to_owned() };
         let renamed = [
             rule("v1/devices/me/telemetry", "telemetry"),
@@ -330,7 +332,7 @@ mod tests {
             rule("application/+/device/+/event/up", "lora/+"),
             rule("old/#", "$apps/archive/#"),
         ];
-        let rules = TopicRules::new(&["+/debug".to_owned()], &renamed).expect("sound rules");
+        let rules = TopicRules::new(&["+/debug".to_owned()], &renamed).expect("valid rules");
         for (topic, text, expected) in [
             ("tele/boiler/SENSOR", "tele/#", Some("tele/boiler/SENSOR")),
             ("tele/boiler/SENSOR", "tele/boiler/SENSOR", Some("tele/boiler/SENSOR")),

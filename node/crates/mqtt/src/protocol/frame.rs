@@ -1,13 +1,13 @@
-//! Finds packets in a stream of octets. A message that is too large is skipped: all but its topic and id is dropped as it
-//! comes, because a client whose connection is closed sends the same message again.
+//! Splits a byte stream into packets. An oversized message is skipped: everything but its topic and id is discarded as
+//! it arrives. Closing the connection instead would make the client resend the message.
 
 use super::{Receipt, fault::Fault};
 use bytes::{Buf, BytesMut};
 use std::num::NonZeroU16;
 
-/// Type of a PUBLISH, in the upper half of the first octet.
+/// The packet type of a PUBLISH, in the upper half of the first byte.
 const PUBLISH: u8 = 3;
-/// Most octets of a length.
+/// Maximum size of the Remaining Length field.
 const LENGTH_BYTES_MAX: usize = 4;
 
 /// Finds the packets of one connection.
@@ -17,7 +17,7 @@ pub(super) struct Frames {
     skipping: Option<Skipped>,
 }
 
-/// What comes next in the buffer.
+/// The next item in the buffer.
 #[derive(Debug)]
 pub(super) enum Frame {
     /// A whole packet, which is still in the buffer, with its length.
@@ -31,7 +31,7 @@ pub(super) enum Frame {
 struct Skipped {
     is_acknowledged: bool,
     has_release: bool,
-    /// Topic and id, with the length of the topic in front.
+    /// The length-prefixed topic and the packet id.
     head: BytesMut,
     octets_left: usize,
 }
@@ -66,7 +66,7 @@ impl Frames {
         }
     }
 
-    /// Returns the number of octets that the packet at the beginning of a buffer still lacks, if that is known.
+    /// Returns the number of bytes missing from the packet at the start of a buffer, if known.
     pub(super) fn missing(&self, octets: &[u8]) -> Option<usize> {
         let header = header(octets).ok()??;
         let whole = header.length + header.body_length;
@@ -75,12 +75,12 @@ impl Frames {
     }
 }
 
-/// Beginning of a packet.
+/// The fixed header of a packet.
 struct Header {
     first: u8,
     /// Length of this header.
     length: usize,
-    /// Length of all that follows it.
+    /// The Remaining Length.
     body_length: usize,
 }
 
@@ -97,7 +97,7 @@ fn header(octets: &[u8]) -> Result<Option<Header>, Fault> {
 }
 
 impl Skipped {
-    /// Takes octets of the message, and returns true at its end.
+    /// Consumes bytes of the message, and returns true at its end.
     fn skip(&mut self, octets: &mut BytesMut) -> bool {
         loop {
             let missing = self.head_length() - self.head.len();

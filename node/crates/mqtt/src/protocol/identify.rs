@@ -9,19 +9,20 @@ use banyan_model::{Entity, Refusal, Scl, StatusCode};
 use banyan_net::{Peer, percent};
 use base64::{Engine, prelude::BASE64_STANDARD};
 
-/// A client that has logged in.
+/// An authenticated client.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Client {
-    /// Who it is.
+    /// The client's entity.
     pub entity: Entity,
-    /// The cluster's token that proves it, if it is one; [`Identity::resolve`] tells whether it is still valid.
+    /// The cluster token with which the client authenticated, if any. [`Identity::resolve`] reports whether it is still
+    /// valid.
     pub token: Option<TokenClaim>,
 }
 
-/// Identifies the client of a login. `operator`: the SCL for which every client speaks in open mode.
+/// Authenticates the client of a CONNECT. In open mode, `operator` is the SCL as which every client acts.
 ///
 /// # Errors
-/// `None`: it cannot be decided now, because the cluster does not answer.
+/// `None` if the cluster does not respond, so the client can be neither accepted nor rejected now.
 pub async fn log_in<I: Identity>(
     identity: &I,
     peer: &Peer,
@@ -73,13 +74,13 @@ async fn resolve<I: Identity>(
     Ok((client, credential))
 }
 
-/// Returns what a login can mean in terms of HTTP: a user with a password; a token as password; for ThingsBoard's devices a
-/// token as user. A certificate needs none of them, but some clients always have a user.
+/// Returns the possible Authorization headers for a CONNECT: a user and password, a token as the password, or a token
+/// as the user name (ThingsBoard devices). A certificate needs no header, but some clients always send a user name.
 fn authorizations(login: &Login, peer: &Peer) -> Vec<Option<String>> {
     let user = login.user.as_deref().unwrap_or_default();
     match &login.password {
         Some(Secret(password)) if !password.is_empty() => {
-            // A colon ends the user.
+            // In Basic authentication, a colon terminates the user name.
             let user = if user.contains(':') { percent::encode(user) } else { user.to_owned() };
             let basic = BASE64_STANDARD.encode(format!("{user}:{password}"));
             vec![Some(format!("Basic {basic}")), Some(format!("Bearer {password}"))]
@@ -94,7 +95,7 @@ fn refusal(Refusal { status, info, .. }: Refusal) -> Option<LoginRefusal> {
     match status {
         StatusCode::ServiceUnavailable => None,
         StatusCode::RequestingEntityMissing => {
-            let why = "send a user and password, a token as password, or a certificate (docs/mqtt.md)";
+            let why = "missing credentials; send a user name and password, a token as the password, or a certificate (docs/mqtt.md)";
             Some(LoginRefusal::Credentials(why.to_owned()))
         }
         StatusCode::PermissionDenied => Some(LoginRefusal::Credentials(why)),

@@ -5,10 +5,11 @@ use std::{num::NonZeroU16, time::Duration};
 /// Limits for a connection.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Length of a packet in octets. A longer message is skipped and refused.
+    /// Maximum packet size in bytes. A longer message is skipped and rejected.
     pub packet_bytes_max: usize,
-    /// Messages in each direction that are not acknowledged yet. Clients of version 5 are told, and may name fewer.
+    /// Maximum number of unacknowledged messages in each direction. It is announced to MQTT 5 clients, which can
+    /// request fewer.
     pub in_flight_max: NonZeroU16,
-    /// Time from the first octet of a packet to its last one.
+    /// Timeout from the first byte of a packet to its last.
     pub packet_timeout: Duration,
 }

@@ -1,25 +1,26 @@
-//! Where the messages of a topic go.
+//! Maps topics to containers.
 //!
-//! Topics begin at the entity that logged in: devices of one make all publish under the same first level, and each owner has
-//! his own. The operator begins one level higher, at the applications.
+//! Topics are relative to the authenticated entity, because devices of one make all publish under the same first level
+//! and each owner needs a separate namespace. The operator's topics start one level higher, with the application's
+//! name.
 
 use super::{MessageRefusal, RefusalCause, string};
 use banyan_edge_core::config::TopicRulesError;
 use banyan_model::{Entity, Path, Scl};
 
-/// Topics about a server itself, which Mosquitto's bridges send, too.
+/// The first level of topics about the broker itself, to which Mosquitto bridges also publish.
 pub(super) const SERVER: &str = "$SYS";
-/// First level of topics that begin at the applications, for everybody.
+/// The first level of absolute topics, which continue with an application's name.
 pub(super) const APPLICATIONS: &str = "$apps";
 /// Maximum number of levels below an application. The resource tree does not nest containers more deeply.
 const LEVELS_MAX: usize = 28;
 
-/// A topic that stands for another one.
+/// A rule that renames topics.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TopicRule {
-    /// The topics of devices, with wildcards: `tele/+/SENSOR`.
+    /// The topic filter to match, such as `tele/+/SENSOR`.
     pub from: String,
-    /// The topic in their place. Each `+` stands for the level that matched, in order, and `#` at the end for the rest.
+    /// The replacement topic. Each `+` is replaced by the next matched level, and a final `#` by the remaining levels.
     pub to: String,
 }
 
@@ -27,30 +28,30 @@ pub struct TopicRule {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct TopicRules {
     pub(super) ignored: Vec<Filter>,
-    /// The topics of devices, and those in their place.
+    /// Pairs of a filter and its replacement topic.
     pub(super) renamed: Vec<(Filter, Filter)>,
 }
 
-/// Place of a message.
+/// The destination of a message.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Place {
     /// A container.
     Container {
-        /// Its path.
+        /// The container's path.
         path: Path,
-        /// True if it belongs to the sender, who may create it.
+        /// True if the container belongs to the sender, which may then create it.
         is_own: bool,
     },
-    /// The message is no value.
+    /// The message is ignored.
     Nowhere,
 }
 
-/// Levels of a topic with wildcards.
+/// The levels of a topic filter.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Filter(pub(super) Vec<String>);
 
 impl TopicRules {
-    /// Creates the rules. `ignored`: topics without values.
+    /// Creates the rules. Messages that match a filter in `ignored` are dropped.
     ///
     /// # Errors
     /// [`TopicRulesError`].
@@ -60,7 +61,7 @@ impl TopicRules {
             let error = |why| TopicRulesError { topic: to.clone(), why };
             let template = Filter::parse(to)?;
             if template.count("+") > from.count("+") || template.count("#") > from.count("#") {
-                return Err(error("has more wildcards than the topics that it stands for"));
+                return Err(error("has more wildcards than the filter that it replaces"));
             }
             Ok((from, template))
         });
@@ -70,14 +71,14 @@ impl TopicRules {
         })
     }
 
-    /// Returns the place for the messages of a topic that an entity sends.
+    /// Returns the destination of a message that `sender` publishes to `topic`.
     ///
     /// # Errors
-    /// There is none.
+    /// The topic is invalid or maps to no container.
     pub fn place(&self, scl: &Scl, sender: &Entity, topic: &str) -> Result<Place, MessageRefusal> {
         let invalid = |why: &str| Err(MessageRefusal::new(RefusalCause::Topic, format!("topic: {why}")));
         if topic.contains(['+', '#']) {
-            return invalid("+ and # are for subscriptions only");
+            return invalid("+ and # are allowed only in subscriptions");
         }
         if !string::is_valid(topic) {
             return invalid("must not contain control characters or Unicode noncharacters");
@@ -94,19 +95,19 @@ impl TopicRules {
                 (vec!["applications", application], containers)
             }
             ([first, ..], _) if first.starts_with('$') => {
-                return invalid("begins with $, which only $apps/ may");
+                return invalid("must not start with $, except for $apps/");
             }
-            // The SCL has containers of its own.
+            // The SCL has its own containers.
             (containers @ [_], Some([])) => (Vec::new(), containers),
             ([application, containers @ ..], Some([])) => (vec!["applications", *application], containers),
             (containers, Some([collection, name])) => (vec![collection.as_str(), name.as_str()], containers),
-            _ => return invalid("begins at an application; this client is none, so $apps/ must precede it"),
+            _ => return invalid("must start with $apps/ because the client is not a local application"),
         };
         match levels {
             [] => return invalid("names an application, but no container"),
-            // Such containers are the edge's own.
+            // These containers are reserved for the edge.
             [first, ..] if first.starts_with('$') => {
-                return invalid("names a container that begins with $");
+                return invalid("container names that start with $ are reserved");
             }
             _ if levels.len() > LEVELS_MAX => {
                 return invalid(&format!("has too many levels; at most {LEVELS_MAX} are allowed"));
@@ -130,13 +131,13 @@ impl TopicRules {
     }
 }
 
-/// Returns a topic without the slash with which some clients begin and others end.
+/// Strips the leading and the trailing slash that some clients add to a topic.
 pub(super) fn without_outer_slashes(topic: &str) -> &str {
     let name = topic.strip_prefix('/').unwrap_or(topic);
     name.strip_suffix('/').unwrap_or(name)
 }
 
-/// Returns the path of nested containers; without levels, that of what is above them.
+/// Returns the path of the nested containers `levels` below `above`.
 pub(super) fn container(above: &[&str], levels: &[&str]) -> Path {
     let mut segments: Vec<String> = above.iter().copied().map(str::to_owned).collect();
     for (depth, level) in levels.iter().enumerate() {
@@ -151,7 +152,7 @@ impl Filter {
         let levels: Vec<&str> = topic.split('/').collect();
         let why = match levels.as_slice() {
             levels if levels.contains(&"") => "has an empty level",
-            [above @ .., _] if above.contains(&"#") => "# can only be its last level",
+            [above @ .., _] if above.contains(&"#") => "# must be the last level",
             levels if levels.iter().any(|level| level.len() > 1 && level.contains(['+', '#'])) => {
                 "a wildcard must be a whole level"
             }
@@ -179,7 +180,7 @@ impl Filter {
         }
     }
 
-    /// Returns the topic in place of a matching one.
+    /// Returns the replacement topic if `levels` matches this filter.
     pub(super) fn rename<'a>(&self, levels: &[&'a str], to: &'a Filter) -> Option<Vec<&'a str>> {
         if !self.matches(levels) {
             return None;
@@ -223,7 +224,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_topic_begins_at_the_entity_that_logged_in() {
+    fn a_topic_is_relative_to_the_authenticated_entity() {
         let rules = TopicRules::default();
         let home = "/m2m/applications/home";
         for (sender, topic, expected) in [
@@ -246,16 +247,16 @@ pub(super) mod tests {
                 "/applications/meter/containers/power of others",
             ),
             (home, "$apps/meter", "topic: names an application, but no container"),
-            (home, "$apps/home/$mqtt/x", "topic: names a container that begins with $"),
-            (home, "$share/x", "topic: begins with $, which only $apps/ may"),
+            (home, "$apps/home/$mqtt/x", "topic: container names that start with $ are reserved"),
+            (home, "$share/x", "topic: must not start with $, except for $apps/"),
         ] {
             assert_eq!(place(&rules, sender, topic), expected, "{sender} {topic}");
         }
-        assert!(place(&rules, "http://scl.example.com/app", "power").contains("$apps/ must precede it"));
+        assert!(place(&rules, "http://scl.example.com/app", "power").contains("must start with $apps/"));
     }
 
     #[test]
-    fn real_topics_are_taken_and_impossible_ones_refused() {
+    fn real_topics_are_accepted_and_invalid_ones_rejected() {
         let rules = TopicRules::default();
         for (topic, expected) in [
             ("/Küche oben/t.1", "/applications/home/containers/K%C3%BCche%20oben/subcontainers/t.1"),
@@ -267,8 +268,8 @@ pub(super) mod tests {
             ("a//b", "topic: has an empty level"),
             ("", "topic: has an empty level"),
             ("/", "topic: has an empty level"),
-            ("a/+", "topic: + and # are for subscriptions only"),
-            ("a#", "topic: + and # are for subscriptions only"),
+            ("a/+", "topic: + and # are allowed only in subscriptions"),
+            ("a#", "topic: + and # are allowed only in subscriptions"),
         ] {
             assert_eq!(place(&rules, "/m2m/applications/home", topic), expected, "{topic}");
         }
@@ -291,7 +292,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn rules_rename_topics_and_drop_what_is_no_value() {
+    fn rules_rename_topics_and_drop_ignored_ones() {
         let rule = |from: &str, to: &str| TopicRule { from: from.to_owned(), to: to.to_owned() };
         let ignored = ["+/debug".to_owned(), "log/#".to_owned()];
         let renamed = [
@@ -300,7 +301,7 @@ pub(super) mod tests {
             rule("application/+/device/+/event/up", "+/+"),
             rule("old/#", "$apps/archive/#"),
         ];
-        let rules = TopicRules::new(&ignored, &renamed).expect("sound rules");
+        let rules = TopicRules::new(&ignored, &renamed).expect("valid rules");
         for (topic, expected) in [
             ("cellar/debug", "nowhere"),
             ("/cellar/debug", "nowhere"),
@@ -321,7 +322,7 @@ pub(super) mod tests {
             ("a/+", "+/+", "more wildcards"),
             ("a/+", "#", "more wildcards"),
         ] {
-            let error = TopicRules::new(&[], &[rule(from, to)]).expect_err("a wrong rule");
+            let error = TopicRules::new(&[], &[rule(from, to)]).expect_err("an invalid rule");
             assert!(error.to_string().contains(why), "{error}");
         }
     }

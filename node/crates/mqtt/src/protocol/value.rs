@@ -1,4 +1,4 @@
-//! Makes a request of a value.
+//! Converts a message to a request.
 
 use super::Message;
 use banyan_codec::readings::{Arrival, NewBatch, READINGS_MAX};
@@ -8,8 +8,8 @@ use banyan_model::{
 };
 use bytes::Bytes;
 
-/// Returns the request that stores a message in a container, as a contentInstance. Readings in it count at their own times, and if
-/// they have any, a message that is sent again is stored once.
+/// Returns the request that stores a message in a container, as a contentInstance. Readings in the message keep their
+/// own timestamps. If they have timestamps, a resent message is deduplicated.
 ///
 /// If the message has more readings than a batch may have, the request has a malformed body, and the cluster rejects it.
 pub fn store(container: &Path, message: &Message, requesting_entity: Entity) -> RequestPrimitive {
@@ -41,7 +41,7 @@ fn too_many_readings(media_type: &str, payload: &[u8]) -> Option<Refusal> {
     (refusal.status == StatusCode::PayloadTooLarge).then_some(refusal)
 }
 
-/// Returns the request that stores octets in a container, as a contentInstance.
+/// Returns the request that stores bytes in a container, as a contentInstance.
 pub fn instance(
     container: &Path,
     media_type: &str,

@@ -1,28 +1,28 @@
 //! Messages to a client that it has not acknowledged yet.
 //!
-//! Some clients never acknowledge certain messages: PubSubClient ignores those that are larger than its buffer. A client
-//! acknowledges messages in their order (MQTT 3.1.1, 4.6), so one that was overtaken gives its place to another when the
-//! window is full.
+//! Some clients never acknowledge certain messages: PubSubClient ignores those that are larger than its buffer. A
+//! client acknowledges messages in order (MQTT 3.1.1, 4.6), so a message that was overtaken is dropped when the window
+//! is full.
 
 use std::{collections::VecDeque, num::NonZeroU16};
 
-/// The messages that are under way to one client.
+/// The messages in flight to one client.
 #[derive(Debug)]
 pub(super) struct Window {
     /// In the order in which they were sent.
     messages: VecDeque<InFlight>,
-    /// Most messages.
+    /// Maximum number of messages.
     size: usize,
     last_id: NonZeroU16,
     /// Number of messages that were sent.
     sent: u64,
-    /// Number of the newest message that has arrived.
+    /// The number of the newest acknowledged message.
     arrived: u64,
 }
 
 #[derive(Debug)]
 struct InFlight {
-    /// Counts the messages from 1 on.
+    /// The message's sequence number, starting at 1.
     number: u64,
     id: NonZeroU16,
     topic: String,
@@ -37,7 +37,7 @@ impl Window {
         self.messages.len() >= self.size
     }
 
-    /// Adds a message. Returns its id, which no other one in the window has.
+    /// Adds a message, and returns a packet id that is unique within the window.
     pub(super) fn add(&mut self, topic: &str) -> NonZeroU16 {
         loop {
             self.last_id = self.last_id.checked_add(1).unwrap_or(NonZeroU16::MIN);
@@ -50,7 +50,7 @@ impl Window {
         self.last_id
     }
 
-    /// Removes a message that has arrived, if it is here.
+    /// Removes an acknowledged message, if present.
     pub(super) fn remove(&mut self, id: NonZeroU16) {
         if let Some(position) = self.messages.iter().position(|message| message.id == id) {
             let message = self.messages.remove(position);
@@ -63,7 +63,7 @@ impl Window {
         self.messages.pop_back();
     }
 
-    /// Gives up the oldest message if it was overtaken and the window is full. Returns its topic.
+    /// Drops the oldest message if it was overtaken and the window is full. Returns its topic.
     pub(super) fn give_up(&mut self) -> Option<String> {
         let is_overtaken = self.messages.front().is_some_and(|oldest| oldest.number < self.arrived);
         let given_up = if is_overtaken && self.is_full() { self.messages.pop_front() } else { None };
@@ -75,7 +75,7 @@ impl Window {
         self.sent
     }
 
-    /// Returns the number of messages up to which all have arrived or were given up.
+    /// Returns the number up to which all messages were acknowledged or dropped.
     pub(super) fn settled(&self) -> u64 {
         self.messages.front().map_or(self.sent, |oldest| oldest.number - 1)
     }
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_come_again_once_they_are_free() {
+    fn packet_ids_are_reused_once_they_are_free() {
         let mut window = window(3, u16::MAX - 1);
         let ids: Vec<u16> = (0..3).map(|_| window.add("t").get()).collect();
         assert_eq!(ids, [u16::MAX, 1, 2]);
@@ -101,12 +101,12 @@ mod tests {
     }
 
     #[test]
-    fn a_message_that_is_never_acknowledged_gives_its_place_to_others() {
+    fn an_overtaken_message_is_dropped_when_the_window_is_full() {
         let mut window = window(3, 1);
         let ids: Vec<NonZeroU16> = ["large", "a", "b"].into_iter().map(|topic| window.add(topic)).collect();
         assert_eq!(window.give_up(), None, "a client that is slow");
         window.remove(ids[2]);
-        assert_eq!((window.settled(), window.give_up()), (0, None), "there is room");
+        assert_eq!((window.settled(), window.give_up()), (0, None), "the window is not full");
         window.add("c");
         assert_eq!(window.give_up().as_deref(), Some("large"));
         assert_eq!(window.settled(), 1);

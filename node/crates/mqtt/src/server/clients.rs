@@ -1,5 +1,5 @@
-//! Clients that are connected here, by entity and client id. A client has one connection: a new one takes the place of the
-//! old one, whose will comes before the new one is let in.
+//! The clients that are connected to this edge, by entity and client id. A client has one connection: a new connection
+//! replaces the old one, whose will is published before the new one is accepted.
 
 use crate::metrics::MqttMetrics;
 use banyan_program::backoff::doubled;
@@ -17,10 +17,10 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// Connections that last less are a sign of two devices with the same id, which throw each other out.
+/// A connection that is replaced sooner suggests two devices with the same client id, which disconnect each other.
 const SHORT: Duration = Duration::from_secs(60);
-/// Pauses before a further connection takes the place of a short one, so that both devices get something through. Clients
-/// wait 15 s for an answer.
+/// Backoff before a new connection replaces a short-lived one, so that both devices get some messages through. Clients
+/// wait 15 s for the CONNACK.
 const PAUSE_FIRST: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(8);
 /// Time for an old connection to store its last messages.
@@ -45,24 +45,24 @@ struct Entry {
     number: u64,
     address: SocketAddr,
     since: Instant,
-    /// False once the client has left, while its last messages are being stored.
+    /// False once the client has disconnected, while its last messages are being stored.
     is_present: bool,
-    /// Number of short connections that were thrown out one after the other.
+    /// The number of consecutive short-lived connections that were replaced.
     conflicts: u32,
     dismissal: watch::Sender<Option<Dismissal>>,
     ended: CancellationToken,
 }
 
-/// Reason why a connection must end.
+/// The reason why a connection must close.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Dismissal {
-    /// The client has connected anew. `is_clean`: with a new session.
+    /// The client has reconnected to this edge; `is_clean` is true for a new session.
     Replaced { is_clean: bool },
-    /// The client has connected at another edge, and goes on with its session there.
+    /// The client has connected to another edge, and resumes its session there.
     Elsewhere,
 }
 
-/// Place of a connected client, which is free once this is dropped.
+/// The registration of a connected client, which is removed on drop.
 pub(super) struct Seat {
     clients: Arc<Clients>,
     key: ClientKey,
@@ -76,30 +76,30 @@ impl Clients {
         Clients { state: Mutex::default(), metrics }
     }
 
-    /// Gives a client its place, once an older connection of it has ended.
+    /// Registers a client, and waits for its previous connection to close.
     pub(super) async fn enter(self: &Arc<Self>, key: ClientKey, address: SocketAddr, is_clean: bool) -> Seat {
         if let Some((rival, conflicts)) = self.rival(&key) {
-            let why = format!("the client id connects again and again, also from {}", rival.ip());
+            let why = format!("the client id keeps reconnecting, also from {}; use a unique id for each device", rival.ip());
             self.metrics.refusals.add(&key.0, &key.1, address, "", &why);
             sleep(doubled(PAUSE_FIRST, PAUSE_MAX, conflicts)).await;
         }
         let (seat, older) = self.sit(key, address);
         if let Some(older) = older {
             older.dismissal.send_replace(Some(Dismissal::Replaced { is_clean }));
-            // A message that the cluster does not take now must not keep the client out.
+            // A message that the cluster cannot store now must not block the new connection.
             let _ = timeout(END_WITHIN, older.ended.cancelled()).await;
         }
         seat
     }
 
-    /// Returns the address of a connection that has thrown others out shortly before, and how many those were.
+    /// If the current connection has recently replaced others, returns its address and the number of conflicts.
     fn rival(&self, key: &ClientKey) -> Option<(SocketAddr, u32)> {
         let state = self.state.lock();
         let entry = state.connections.get(key)?;
         (entry.conflicts > 0 && entry.is_in_conflict()).then_some((entry.address, entry.conflicts))
     }
 
-    /// Takes a place. Returns the connection that had it.
+    /// Registers a connection, and returns the entry that it replaces.
     fn sit(self: &Arc<Self>, key: ClientKey, address: SocketAddr) -> (Seat, Option<Entry>) {
         let (dismissal, dismissed) = watch::channel(None);
         let ended = CancellationToken::new();
@@ -124,14 +124,14 @@ impl Clients {
 }
 
 impl Entry {
-    /// True if a further connection of the client throws this one out soon after it began.
+    /// Returns true if a new connection of the client would replace this one soon after it started.
     fn is_in_conflict(&self) -> bool {
         self.is_present && self.since.elapsed() < SHORT
     }
 }
 
 impl Seat {
-    /// The client has left: its next connection is no conflict.
+    /// Records that the client has disconnected, so that its next connection is not a conflict.
     pub(super) fn leave(&self) {
         let mut state = self.clients.state.lock();
         if let Some(entry) = state.connections.get_mut(&self.key).filter(|entry| entry.number == self.number)
@@ -140,11 +140,11 @@ impl Seat {
         }
     }
 
-    /// Resolves when the connection must end.
+    /// Resolves when the connection must close.
     pub(super) async fn dismissed(&mut self) -> Dismissal {
         match self.dismissal.wait_for(Option::is_some).await.map(|dismissal| *dismissal) {
             Ok(Some(dismissal)) => dismissal,
-            // Only another connection of the client drops the sender, after it has told the reason.
+            // Only another connection of the client drops the sender, after it has sent the reason.
             _ => pending().await,
         }
     }

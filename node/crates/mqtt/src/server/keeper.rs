@@ -1,4 +1,4 @@
-//! Keeps the session of one connection up to date in the tree.
+//! Keeps the persistent session of one connection up to date in the tree.
 
 use super::{
     kept::{AMENDED_FROM, Amendment, Document, Intrusion, KeptSubscription, SessionPlace, Watch},
@@ -13,9 +13,10 @@ use std::{
 };
 use tokio::time::{sleep_until, timeout};
 
-/// Pause between two documents while messages are acknowledged. After the death of an edge the messages of this time come again.
+/// Interval between saves while messages are being acknowledged. If the edge crashes, the messages of this interval are
+/// redelivered.
 const SAVE_EVERY: Duration = Duration::from_secs(5);
-/// Interval in which a document is kept for longer.
+/// Interval at which the document's expirationTime is extended.
 const KEEP_EVERY: Duration = Duration::from_secs(60 * 60);
 /// Time for an older connection at another edge to publish its will.
 const END_WITHIN: Duration = Duration::from_secs(3);
@@ -25,16 +26,16 @@ pub(super) struct Keeper {
     pub(super) session_expiry: Duration,
     /// The connection that this one has replaced.
     before: Option<u64>,
-    /// `None` until there is a document.
+    /// `None` until a document exists.
     watch: Option<Watch>,
     saving: Option<BoxFuture<'static, Saved>>,
     saved_at: Instant,
     kept_at: Option<Instant>,
-    /// Number of messages that were settled when the document was made.
+    /// The number of messages that were settled when the document was created.
     settled: u64,
     /// Revision of the latest document.
     revision: u64,
-    /// Number of subscriptions in the latest document; 0 if it may not be the stored one.
+    /// The number of subscriptions in the latest document, or 0 if the stored document may differ from it.
     document_size: usize,
     /// Filters whose subscriptions have changed since the latest document.
     changed_filters: HashSet<String>,
@@ -54,23 +55,23 @@ struct Saved {
     result: Result<(), MessageRefusal>,
 }
 
-/// The next thing that happens to a session.
+/// An event of a persistent session.
 pub(super) enum KeeperNews {
-    /// These subscriptions are stored, or cannot be.
+    /// Storing these subscriptions has succeeded or failed.
     Saved(Vec<Opened>, Result<(), MessageRefusal>),
     SaveDue,
     /// The client has connected at another edge.
     Replaced,
 }
 
-/// A session with which a connection begins.
+/// The session with which a connection starts.
 pub(super) struct Resumed {
     /// `None`: the session ends with the connection.
     pub(super) keeper: Option<Keeper>,
     pub(super) subscriptions: Vec<KeptSubscription>,
 }
 
-/// Takes over the session of a client, once an older connection at another edge has ended.
+/// Takes over a client's session, once an older connection on another edge has closed.
 pub(super) async fn resume(place: SessionPlace, is_clean: bool, session_expiry: Duration) -> Resumed {
     let mut keeper = Keeper {
         place,
@@ -110,11 +111,11 @@ impl Keeper {
         let mut watch = match self.place.watch().await {
             Ok(watch) => watch,
             Err(refusal) => {
-                tracing::debug!(why = refusal.why, "an MQTT session cannot go on");
+                tracing::debug!(why = refusal.why, "failed to resume an MQTT session");
                 return Vec::new();
             }
         };
-        // Not connected yet: if this attempt fails, the next one need not wait for its end.
+        // Marked as not connected, so that if this attempt fails, the next one need not wait for it to close.
         let own = Document {
             connection: self.place.connection,
             is_connected: false,
@@ -122,10 +123,10 @@ impl Keeper {
             revision: 0,
         };
         if let Err(refusal) = self.place.write(&own).await {
-            tracing::debug!(why = refusal.why, "an MQTT session cannot go on");
+            tracing::debug!(why = refusal.why, "failed to resume an MQTT session");
             return Vec::new();
         }
-        // The edge of the older connection may have died.
+        // The edge of the older connection may have crashed.
         if is_connected && let Ok(newest) = timeout(END_WITHIN, watch.ended(connection)).await {
             subscriptions = newest;
         }
@@ -135,7 +136,7 @@ impl Keeper {
         subscriptions
     }
 
-    /// Waits for what comes next. `settled`: number of messages that the client has acknowledged.
+    /// Waits for the next event. `settled` is the number of messages that the client has acknowledged.
     pub(super) async fn next(&mut self, settled: u64) -> KeeperNews {
         let due_at = self.due_at(settled);
         let Keeper { saving, watch, before, .. } = self;
@@ -177,7 +178,7 @@ impl Keeper {
         if result.is_err() {
             self.document_size = 0;
             if is_amendment {
-                // A quota may allow no further container. The document does not need one.
+                // A quota may forbid another container. The document does not need one.
                 self.is_amendment_kept = false;
                 self.has_changed = true;
                 self.unconfirmed.extend(confirmed);
@@ -187,7 +188,7 @@ impl Keeper {
         KeeperNews::Saved(confirmed, result)
     }
 
-    /// Returns the time for the next document; `None` while the last one is being stored or is up to date.
+    /// Returns the time of the next save, or `None` while a save is in progress or none is needed.
     fn due_at(&self, settled: u64) -> Option<Instant> {
         if self.saving.is_some() {
             return None;
@@ -214,7 +215,7 @@ impl Keeper {
         self.changed_filters.insert(filter);
     }
 
-    /// Returns true if it is time for a document.
+    /// Returns true if a save is due.
     pub(super) fn is_due(&self, settled: u64) -> bool {
         self.due_at(settled).is_some_and(|due_at| due_at <= Instant::now())
     }
@@ -293,7 +294,7 @@ impl Keeper {
         self.saving = Some(saving.boxed());
     }
 
-    /// Stores the session when the connection has ended, so that the next one goes on there.
+    /// Stores the session after the connection has closed, so that the next connection resumes from there.
     pub(super) async fn leave(&mut self, subscriptions: Vec<KeptSubscription>) {
         if let Some(saving) = self.saving.take() {
             let saved = saving.await;
@@ -309,7 +310,7 @@ impl Keeper {
             Document { connection: self.place.connection, is_connected: false, subscriptions, revision: 0 };
         match self.place.write(&document).await {
             Ok(()) => self.place.keep(self.session_expiry, false).await,
-            Err(refusal) => tracing::debug!(why = refusal.why, "an MQTT session is not kept"),
+            Err(refusal) => tracing::debug!(why = refusal.why, "failed to store an MQTT session"),
         }
     }
 
@@ -321,10 +322,10 @@ impl Keeper {
         }
     }
 
-    /// Tells the edge at which the client is now that its older connection has ended.
+    /// Notifies the client's new edge that the older connection has closed.
     pub(super) async fn hand_over(self, subscriptions: Vec<KeptSubscription>) {
         if let Err(refusal) = self.place.say_ended(subscriptions).await {
-            tracing::debug!(why = refusal.why, "another edge is not told that a connection has ended");
+            tracing::debug!(why = refusal.why, "failed to hand over an MQTT session to another edge");
         }
     }
 }

@@ -1,8 +1,9 @@
-//! Sessions that outlast their connections (docs/decisions/0072).
+//! Persistent sessions (docs/decisions/0072).
 //!
-//! Nothing is queued: the containers keep the messages. A session is a document with its subscriptions and how far each has come.
-//! It lies in the tree of the client's entity, below a container to which no topic leads, so any edge can go on with it.
-//! Recent changes to a large session are stored next to the document, as an [`Amendment`] (docs/decisions/0084).
+//! Nothing is queued, because the containers store the messages. A session is a document with the subscriptions and
+//! their positions. It is stored in the subtree of the client's entity, below a container to which no topic maps, so
+//! any edge can resume it. Recent changes to a large session are stored next to the document, as an [`Amendment`]
+//! (docs/decisions/0084).
 
 use super::{
     progress::{Checkpoint, MessagePlace},
@@ -21,24 +22,25 @@ use std::{collections::HashSet, num::NonZeroU32, sync::Arc, time::Duration};
 
 /// Container with the sessions of an entity.
 const SESSIONS: &str = "$mqtt";
-/// Container of a session in which a connection says that it has ended, because the client has another one.
+/// The subcontainer of a session in which a replaced connection reports that it has closed.
 const ENDED: &str = "ended";
 /// Container of a session that holds its latest [`Amendment`].
 const AMENDMENT: &str = "amendment";
 /// A document with fewer subscriptions is cheap to rewrite, and is never amended.
 pub(super) const AMENDED_FROM: usize = 32;
 const MEDIA_TYPE: &str = "application/json";
-/// Time for which the document is kept beyond the session while the client is connected, so that it is renewed rarely.
+/// How much longer than the session the document lives while the client is connected, so that renewals are rare.
 const MARGIN: Duration = Duration::from_secs(2 * 60 * 60);
-/// Most containers of one subscription whose last messages are remembered. Those of others may come again.
+/// Maximum number of containers per source whose last acknowledged message is recorded. Messages of other containers
+/// may be redelivered.
 const SEEN_MAX: usize = 1_000;
 
 /// A session as stored.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Document {
-    /// The connection that wrote it.
+    /// The connection that wrote the document.
     pub(super) connection: u64,
-    /// False once the client has left.
+    /// False once the client has disconnected.
     pub(super) is_connected: bool,
     pub(super) subscriptions: Vec<KeptSubscription>,
     /// Distinguishes the documents that one connection writes while its client is connected. Missing before 0.4.0.
@@ -48,7 +50,7 @@ pub(super) struct Document {
 
 /// All changes to the subscriptions since one document was written.
 ///
-/// It must not parse as a [`Document`], which [`Watch::ended`] would take for the end of the connection.
+/// An amendment must not parse as a [`Document`], which [`Watch::ended`] would mistake for the end of the connection.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct Amendment {
     /// The connection and the revision of that document.
@@ -71,11 +73,11 @@ pub(super) struct KeptSubscription {
     sources: Vec<KeptSource>,
 }
 
-/// How far one source has come.
+/// The stored position of one source.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 struct KeptSource {
     scope: String,
-    /// By the last slot of each range.
+    /// Keyed by the last slot of each range.
     times_ms: Vec<(u64, i64)>,
     seen: Vec<SeenMessage>,
     sent_until_ms: Option<i64>,
@@ -100,7 +102,8 @@ impl Document {
 }
 
 impl KeptSubscription {
-    /// `sources`: by their paths. Those of QoS 0 are not remembered, because nothing is kept for them.
+    /// Converts a subscription and its checkpoints, by path. Checkpoints are omitted for QoS 0, whose missed messages
+    /// are not delivered.
     pub(super) fn new<'a>(
         subscription: &Subscription,
         sources: impl Iterator<Item = (&'a Path, &'a Checkpoint)>,
@@ -144,7 +147,7 @@ impl KeptSubscription {
         }
     }
 
-    /// Returns where the source of a path goes on.
+    /// Returns where the source for a path resumes.
     pub(super) fn beginning(&self, scope: &Path) -> Beginning {
         let scope = scope.to_string();
         let Some(source) = self.sources.iter().find(|source| source.scope == scope) else {
@@ -163,7 +166,7 @@ impl KeptSubscription {
     }
 }
 
-/// The place of one session in the tree.
+/// The location of one session in the tree.
 #[derive(Clone)]
 pub(super) struct SessionPlace {
     writer: Arc<Writer>,
@@ -173,17 +176,17 @@ pub(super) struct SessionPlace {
     pub(super) connection: u64,
 }
 
-/// Sign of another connection in a session's document.
+/// A write to a session's document by another connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Intrusion {
     /// The client has connected elsewhere.
     Replaced,
-    /// The connection before this one has written late.
+    /// A write of the previous connection has arrived late.
     Overwritten,
 }
 
 impl SessionPlace {
-    /// Returns the place; `None` if the client has none, because it belongs to another SCL or its id is no name.
+    /// Returns the location, or `None` if the client belongs to another SCL or its id is not a valid resource name.
     pub(super) fn new(
         writer: &Arc<Writer>,
         client: &Client,
@@ -191,7 +194,7 @@ impl SessionPlace {
         client_id: &str,
     ) -> Option<SessionPlace> {
         let own = writer.scl().local_path(&sender.client.entity.0)?;
-        // The name of a resource has no slash.
+        // A resource name cannot contain a slash.
         let name = client_id.replace('%', "%25").replace('/', "%2F");
         let sessions = own.child("containers").child(SESSIONS);
         let container = sessions.child("subcontainers").child(name);
@@ -231,7 +234,7 @@ impl SessionPlace {
     /// Stores the document.
     ///
     /// # Errors
-    /// The cluster refuses it, for example because there are too many resources.
+    /// The cluster rejects the write, for example because there are too many resources.
     pub(super) async fn write(&self, document: &Document) -> Result<(), MessageRefusal> {
         self.store(&self.container, document).await
     }
@@ -239,18 +242,18 @@ impl SessionPlace {
     /// Stores the amendment in place of the previous one.
     ///
     /// # Errors
-    /// The cluster rejects it.
+    /// The cluster rejects the write.
     pub(super) async fn amend(&self, amendment: &Amendment) -> Result<(), MessageRefusal> {
         self.store(&self.subcontainer(AMENDMENT), amendment).await
     }
 
     async fn store(&self, container: &Path, value: &(impl Serialize + Sync)) -> Result<(), MessageRefusal> {
-        let bytes = serde_json::to_vec(value).expect("texts and numbers only").into();
+        let bytes = serde_json::to_vec(value).expect("strings and numbers always serialize").into();
         let instance = || value::instance(container, MEDIA_TYPE, &bytes, self.entity());
         self.writer.store_own(&self.sender, container, instance).await
     }
 
-    /// Keeps the document for as long as the session, counted from now.
+    /// Sets the document to expire with the session, counted from now.
     pub(super) async fn keep(&self, session_expiry: Duration, is_connected: bool) {
         self.keep_latest(&self.container, session_expiry, is_connected).await;
     }
@@ -272,7 +275,7 @@ impl SessionPlace {
         };
         let answer = self.writer.ask(&self.sender, update).await;
         if answer.status != StatusCode::Ok {
-            tracing::debug!(status = ?answer.status, info = answer.info, "an MQTT session is kept for another time");
+            tracing::debug!(status = ?answer.status, info = answer.info, "failed to update the expiry of an MQTT session");
         }
     }
 
@@ -281,7 +284,7 @@ impl SessionPlace {
         self.writer.ask(&self.sender, deletion).await;
     }
 
-    /// Says that this connection has ended, after its will, and how far its subscriptions have come.
+    /// Records that this connection has closed and published its will, with the positions of its subscriptions.
     pub(super) async fn say_ended(&self, subscriptions: Vec<KeptSubscription>) -> Result<(), MessageRefusal> {
         let document =
             Document { connection: self.connection, is_connected: false, subscriptions, revision: 0 };
@@ -291,7 +294,7 @@ impl SessionPlace {
     /// Watches the document from now on.
     ///
     /// # Errors
-    /// A node does not offer this.
+    /// A node does not support watches.
     pub(super) async fn watch(&self) -> Result<Watch, MessageRefusal> {
         let scope = self.container.clone();
         let source =
@@ -308,7 +311,7 @@ impl SessionPlace {
     }
 }
 
-/// The documents that others write into a session.
+/// A watch on the documents that other connections write to a session.
 pub(super) struct Watch {
     source: Source,
     container: Path,
@@ -316,7 +319,7 @@ pub(super) struct Watch {
 }
 
 impl Watch {
-    /// Waits until another connection writes the document. `before`: the one that this connection has replaced.
+    /// Waits until another connection writes the document. `before` is the connection that this one has replaced.
     pub(super) async fn intrusion(&mut self, before: Option<u64>) -> Intrusion {
         loop {
             let arrival = self.source.next().await;
@@ -331,7 +334,7 @@ impl Watch {
         }
     }
 
-    /// Waits until another connection has ended. Returns how far its subscriptions have come.
+    /// Waits until another connection has closed, and returns its subscriptions with their positions.
     pub(super) async fn ended(&mut self, connection: u64) -> Vec<KeptSubscription> {
         loop {
             let arrival = self.source.next().await;
@@ -370,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn a_subscription_comes_back_as_it_was() {
+    fn a_subscription_survives_a_round_trip() {
         let subscription = Subscription {
             filter: "tele/#".to_owned(),
             qos: QoS::ExactlyOnce,
@@ -393,7 +396,7 @@ mod tests {
         assert!(matches!(read.beginning(&scope), Beginning::After(found) if found == checkpoint));
         assert!(matches!(read.beginning(&Path::scl_base()), Beginning::Next));
 
-        // Orders of last week are no use for a subscription that may miss messages.
+        // Week-old commands are of no use to a subscription that may miss messages.
         let fleeting = Subscription { qos: QoS::AtMostOnce, ..subscription };
         let kept = KeptSubscription::new(&fleeting, [(&scope, &checkpoint)].into_iter());
         assert!(matches!(kept.beginning(&scope), Beginning::Next));

@@ -1,5 +1,5 @@
-//! A connection with its socket. Octets go both ways at once: a client that sends a lot before it reads would wait forever for
-//! an edge that does the same.
+//! A connection with its socket. Reading and writing are concurrent, because a client that sends a lot before it reads
+//! would otherwise deadlock with an edge that does the same.
 
 use crate::protocol::Connection;
 use banyan_net::{
@@ -20,15 +20,15 @@ use tokio::{
     time::timeout,
 };
 
-/// Time for a client to take some of what it is sent.
+/// How long a client may go without reading any pending output.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Time for a client to close its side of a connection that has ended.
+/// How long the edge waits for a client to close its side of the connection.
 const LINGER: Duration = Duration::from_secs(1);
 
 pub(super) struct Link {
     stream: Box<dyn Stream>,
     pub(super) connection: Connection,
-    /// Time since which the client has taken nothing of what is waiting for it; `None`: nothing is waiting.
+    /// Since when the client has not read any pending output, or `None` if nothing is pending.
     stuck_since: Option<Instant>,
 }
 
@@ -37,8 +37,8 @@ impl Link {
         Link { stream, connection, stuck_since: None }
     }
 
-    /// Opens the WebSocket, if the first octets ask for one. Otherwise they are of MQTT, and remain. `check` decides on the
-    /// headers of the handshake.
+    /// Performs the WebSocket handshake if the first bytes request one. Otherwise they are MQTT, and stay in the
+    /// buffer. `check` validates the handshake's headers.
     pub(super) async fn open(
         mut self,
         check: impl FnOnce(&HeaderMap) -> Result<(), String>,
@@ -51,7 +51,7 @@ impl Link {
         Ok(Link { stream: Box::new(socket), ..self })
     }
 
-    /// Sends what is waiting, or reads more octets if they are wanted. Returns false at the end of the connection.
+    /// Sends pending output, or reads more bytes if `is_reading`. Returns false once the connection is closed.
     pub(super) async fn exchange(&mut self, is_reading: bool) -> bool {
         poll_fn(|context| self.poll_exchange(context, is_reading)).await
     }
@@ -89,8 +89,8 @@ impl Link {
         self.stuck_since.map(|since| since + WRITE_TIMEOUT)
     }
 
-    /// Sends the last answers, and waits for the client to close its side: unread octets would reset the connection, and it
-    /// might lose them.
+    /// Sends the last responses, and waits for the client to close its side. Closing with unread bytes would reset the
+    /// connection, and the client might lose the responses.
     pub(super) async fn end(mut self) {
         let ending = async {
             self.stream.write_all_buf(self.connection.output()).await?;
@@ -99,7 +99,7 @@ impl Link {
             while self.stream.read(&mut rest).await? > 0 {}
             io::Result::Ok(())
         };
-        // It is over in any case.
+        // The connection closes in any case.
         let _ = timeout(LINGER, ending).await;
     }
 }

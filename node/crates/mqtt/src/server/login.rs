@@ -1,4 +1,4 @@
-//! The beginning of a connection: who the client is.
+//! The start of a connection: reading the CONNECT and authenticating the client.
 
 use super::{Cluster, Service, link::Link};
 use crate::protocol::{self as mqtt, Client, Event, Login, LoginRefusal};
@@ -12,12 +12,12 @@ use std::{
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 
-/// Time for the cluster to identify a client. PubSubClient waits 15 s for the answer.
+/// Timeout for the cluster to authenticate a client. PubSubClient waits 15 s for the CONNACK.
 const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(10);
-/// Pause between two attempts of that.
+/// Delay between authentication attempts.
 const IDENTIFY_AGAIN: Duration = Duration::from_millis(500);
 
-/// A client that may come in, and has no answer yet.
+/// An authenticated client that has not received its CONNACK yet.
 pub(super) struct Newcomer {
     pub(super) link: Link,
     pub(super) login: Login,
@@ -26,7 +26,7 @@ pub(super) struct Newcomer {
     pub(super) cluster: Arc<Cluster>,
 }
 
-/// Identifies a client. `None`: it did not want to come in, may not, or the cluster does not answer.
+/// Authenticates a client. Returns `None` if it sends no CONNECT or is rejected, or if the cluster does not respond.
 pub(super) async fn log_in(
     service: &Arc<Service>,
     link: Link,
@@ -42,17 +42,17 @@ pub(super) async fn log_in(
         }
         Ok(None) => return None,
         Err(_) => {
-            debug!(%address, "no CONNECT in time");
+            debug!(%address, "timed out waiting for an MQTT CONNECT");
             return None;
         }
     };
     let identifying = service.stop.run_until_cancelled(identify(service, peer, &login, half_open));
-    // A client that is told that the server is unavailable may never come back, so it is told nothing.
+    // On timeout no CONNACK is sent, because some clients never reconnect after "server unavailable".
     let (cluster, client) = timeout(IDENTIFY_TIMEOUT, identifying).await.ok()??;
     match client {
         Ok((client, credential)) => Some(Newcomer { link, login, client, credential, cluster }),
         Err(refusal) => {
-            // Without a password, the user may be a token.
+            // Without a password, the user name may be a token.
             let user = login.user.as_deref().filter(|_| login.password.is_some()).unwrap_or_default();
             service.metrics.refusals.add(user, &login.client_id, address, "", refusal.why());
             link.connection.refuse(&refusal);
@@ -62,7 +62,7 @@ pub(super) async fn log_in(
     }
 }
 
-/// Reads the first packet, which may come through a WebSocket. `None`: the connection has ended already.
+/// Reads the first packet, possibly over a WebSocket. Returns `None` if the connection is already closed.
 async fn read_login(service: &Service, link: Link, peer: &Peer) -> Option<(Link, Option<Login>)> {
     let check = |headers: &HeaderMap| {
         service.guard.check_page(service.plain_address, peer, headers).map_err(|refusal| {
@@ -73,7 +73,7 @@ async fn read_login(service: &Service, link: Link, peer: &Peer) -> Option<(Link,
     let mut link = match link.open(check).await {
         Ok(link) => link,
         Err(refusal) => {
-            debug!(address = %peer.address, %refusal, "no WebSocket");
+            debug!(address = %peer.address, %refusal, "WebSocket handshake failed");
             return None;
         }
     };
@@ -83,7 +83,7 @@ async fn read_login(service: &Service, link: Link, peer: &Peer) -> Option<(Link,
             Ok(_) => {}
             // Scanners and health checks, mostly.
             Err(fault) => {
-                debug!(%fault, "a connection without a login");
+                debug!(%fault, "MQTT connection did not start with a valid CONNECT");
                 return Some((link, None));
             }
         }

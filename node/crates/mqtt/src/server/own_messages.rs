@@ -1,7 +1,8 @@
-//! Messages of one connection that a subscription of it leaves out (MQTT 5, "no local").
+//! The messages of one connection that a No Local subscription must not deliver back (MQTT 5).
 //!
-//! The tree does not know which connection stored an instance. So each message is remembered by its container and a hash until
-//! it comes back. If somebody else sends the same, it makes no difference which of the two is left out.
+//! The tree does not record which connection stored an instance, so each message is remembered by container and hash
+//! until the watch returns it. If another client publishes an identical message, it does not matter which of the two is
+//! suppressed.
 
 use banyan_model::Path;
 use bytes::Bytes;
@@ -10,7 +11,7 @@ use std::{
     hash::{BuildHasher, RandomState},
 };
 
-/// Most messages that are remembered. Some never come back, because their container does not keep them long enough.
+/// Maximum number of remembered messages. The watch never returns some, because their container evicts them first.
 const MESSAGES_MAX: usize = 1_000;
 
 #[derive(Default)]
@@ -27,7 +28,7 @@ impl OwnMessages {
         self.messages.push_back((container.clone(), self.hasher.hash_one(payload)));
     }
 
-    /// Removes a message. Returns false if it is none of these.
+    /// Removes a message. Returns false if it is not present.
     pub(super) fn remove(&mut self, container: &Path, payload: &Bytes) -> bool {
         let hash = self.hasher.hash_one(payload);
         let position = self.messages.iter().position(|(path, other)| *other == hash && path == container);
@@ -40,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_message_is_left_out_once() {
+    fn each_message_is_suppressed_once() {
         let [a, b] = ["a", "b"].map(|name| Path::scl_base().child(name));
         let payload = Bytes::from_static(b"1");
         let mut messages = OwnMessages::default();

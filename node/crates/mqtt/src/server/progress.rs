@@ -1,10 +1,10 @@
-//! How far the messages of one source have reached the client, so that its next connection goes on there.
+//! Tracks which messages of one source have reached the client, so that its next connection resumes from there.
 
 use banyan_client::observe::{Arrival, Position};
 use banyan_model::{Path, Timestamp};
 use std::collections::{HashMap, VecDeque};
 
-/// The place of a message among those of its container.
+/// The position of a message within its container.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct MessagePlace {
     pub(super) time: Timestamp,
@@ -18,14 +18,14 @@ impl MessagePlace {
     }
 }
 
-/// Where a source goes on.
+/// The point from which a source resumes.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Checkpoint {
-    /// The client has everything that was created before.
+    /// The client has received everything that was created before this position.
     pub(super) position: Position,
-    /// And, of these containers, everything up to this message.
+    /// The client has also received everything up to these messages, by container.
     pub(super) seen: HashMap<Path, MessagePlace>,
-    /// Time of the newest message that it may have got.
+    /// The time of the newest message that the client may have received.
     pub(super) sent_until: Option<Timestamp>,
 }
 
@@ -35,7 +35,7 @@ pub(super) struct Progress {
     under_way: VecDeque<(u64, Path, MessagePlace)>,
     /// The next position, and the number of the message with which it is reached.
     next: Option<(u64, Position)>,
-    /// The newest one.
+    /// The newest position.
     last: Option<(u64, Position)>,
 }
 
@@ -44,7 +44,7 @@ impl Progress {
         Progress { checkpoint, under_way: VecDeque::new(), next: None, last: None }
     }
 
-    /// Records a message. `sent`: number of messages that the client got, with this one.
+    /// Records a sent message. `sent` is the number of messages sent to the client, including this one.
     pub(super) fn pass(&mut self, arrival: &Arrival, sent: u64) {
         let place = MessagePlace::of(arrival);
         self.under_way.push_back((sent, arrival.container.clone(), place));
@@ -75,7 +75,7 @@ impl Progress {
     }
 }
 
-/// Returns the time up to which a position has everything of a container.
+/// Returns the time up to which a position covers a container.
 pub(super) fn time_of(position: &Position, container: &Path) -> Option<Timestamp> {
     let slot = container.slot();
     position.times().find(|(last, _)| slot <= *last).map(|(_, time)| time)
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_of_the_same_time_are_told_apart() {
+    fn messages_with_the_same_time_are_distinguished() {
         let [mut first, mut second] = [arrival("a", 10), arrival("a", 10)];
         (first.instance.sequence, second.instance.sequence) = (1, 2);
         let mut progress = Progress::new(Checkpoint::default());
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_goes_on_after_what_was_acknowledged() {
+    fn a_session_resumes_after_the_last_acknowledged_message() {
         let at = |time| Position::at(Timestamp(time));
         let mut progress = Progress::new(Checkpoint { position: at(5), ..Checkpoint::default() });
         progress.pass(&arrival("a", 10), 1);

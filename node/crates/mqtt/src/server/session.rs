@@ -1,7 +1,7 @@
 //! The connection of one client, from its handshake to its will.
 //!
-//! Messages for different containers are stored at the same time, those for one container in their order. Acknowledgements
-//! have the order of the messages. While as many messages as allowed are under way, nothing more is read.
+//! Messages for different containers are stored concurrently, and messages for one container in order. Acknowledgements
+//! are sent in message order. Reading pauses while the in-flight limit is reached.
 
 use super::{
     Cluster, Service,
@@ -38,38 +38,38 @@ use std::{
 use tokio::time::{sleep, sleep_until, timeout};
 use tracing::debug;
 
-/// Time limit for a TLS handshake, and for the header of a balancer.
+/// Timeout for the TLS handshake and the PROXY protocol header.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time for the cluster to find the session of a client. PubSubClient waits 15 s for the answer.
+/// Timeout for loading a client's session from the cluster. PubSubClient waits 15 s for the CONNACK.
 const RESUME_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time to store what a client has sent before it left.
+/// Timeout for storing what a client sent before it disconnected.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(60);
-/// Pause before memory for the next packet is looked for again.
+/// Delay before retrying to reserve memory for the next packet.
 const MEMORY_AGAIN: Duration = Duration::from_millis(100);
-/// Interval of the kernel's probes for clients that promise nothing: mobile networks forget silent connections.
+/// TCP keepalive interval for clients without an MQTT keep-alive. Mobile networks drop idle connections.
 const PROBE_EVERY: Duration = Duration::from_secs(120);
-/// Most retained messages that are compared with the newest value, each with its container.
+/// Maximum number of containers per connection whose first retained message is compared with the newest value.
 const COMPARISONS_MAX: usize = 10_000;
 
 /// Serves a connection.
 pub(super) async fn serve(service: Arc<Service>, channel: Arc<dyn Channel>, new: NewConnection) {
     let NewConnection { socket, address, half_open } = new;
-    // Options can be set only before the handshake takes the socket, and are needed only after the login.
+    // Socket options are set after the login, when the handshake has consumed the socket, so a duplicate is kept.
     let options = SockRef::from(&socket).try_clone().ok();
     let (stream, peer) = match timeout(HANDSHAKE_TIMEOUT, channel.accept(socket, address)).await {
         Ok(Ok(accepted)) => accepted,
-        Ok(Err(failure)) => return debug!(%address, %failure, "handshake failed"),
-        Err(_) => return debug!(%address, "handshake took too long"),
+        Ok(Err(failure)) => return debug!(%address, %failure, "MQTT transport handshake failed"),
+        Err(_) => return debug!(%address, "MQTT transport handshake timed out"),
     };
     let link = Link::new(stream, Connection::new(service.limits, Instant::now()));
-    // Boxed, so that a silent connection takes no memory for them.
+    // Boxed, so that an idle connection uses no memory for these futures.
     let Some(newcomer) = Box::pin(log_in(&service, link, &peer, half_open)).await else { return };
     let Some(session) = Box::pin(enter(&service, newcomer, peer, options)).await else { return };
     Box::pin(session.run()).await;
 }
 
-/// Lets a client in, once an older connection of it has ended. `None`: the cluster does not find its session in time,
-/// or the session cannot be resumed now.
+/// Accepts a client once its previous connection has closed. Returns `None` if loading its session times out, or the
+/// session cannot be resumed now.
 async fn enter(
     service: &Arc<Service>,
     newcomer: Newcomer,
@@ -133,21 +133,21 @@ async fn enter(
     Some(session)
 }
 
-/// Lets the kernel notice when a silent client is gone.
+/// Enables TCP keepalive, so that the kernel detects when an idle client is gone.
 fn probe(socket: &Socket) {
     let probes = TcpKeepalive::new().with_time(PROBE_EVERY).with_interval(PROBE_EVERY / 4);
     if let Err(failure) = socket.set_tcp_keepalive(&probes) {
-        debug!(%failure, "a silent client is not probed");
+        debug!(%failure, "failed to enable TCP keepalive");
     }
 }
 
-/// A client that has logged in.
+/// The state of an accepted client.
 struct Session {
     service: Arc<Service>,
     cluster: Arc<Cluster>,
     sender: Arc<Sender>,
     seat: Seat,
-    /// Message to publish if the client disappears.
+    /// The message to publish if the connection is lost.
     will: Option<Will>,
     link: Link,
     /// Messages that are being stored.
@@ -164,7 +164,7 @@ struct Session {
     keeper: Option<Box<Keeper>>,
 }
 
-/// A message with what became of it.
+/// A message with its outcome.
 struct Stored {
     topic: String,
     arrived: Instant,
@@ -174,12 +174,12 @@ struct Stored {
     unstored: Option<(Path, Bytes)>,
 }
 
-/// The next thing that happens on a connection.
+/// An event on a connection.
 enum Step {
     Stored(Stored),
-    /// Octets were sent or received.
+    /// Bytes were sent or received.
     Exchanged,
-    /// Of a subscription.
+    /// An event of a subscription.
     News(News),
     KeeperNews(KeeperNews),
     MemoryMayBeFree,
@@ -189,9 +189,9 @@ enum Step {
 /// How a connection ends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Ending {
-    /// The client said goodbye.
+    /// The client sent a DISCONNECT that discards its will.
     Goodbye,
-    /// The client is gone without a word, or sent something that cannot be understood.
+    /// The connection was lost, or the client violated the protocol or disconnected with its will.
     Lost,
     Closed(Closing, Option<Dismissal>),
 }
@@ -201,26 +201,27 @@ impl Ending {
     const REVOKED: Ending = Ending::Closed(Closing::Revoked, None);
 }
 
-/// What can be read now.
+/// Whether packets can be read now.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Reading {
-    /// The next packet.
+    /// The next packet can be read.
     Open,
-    /// Nothing before a message is stored.
+    /// Reading is paused until a message is stored or the client reads its responses.
     Full,
-    /// Nothing before memory is free.
+    /// Reading is paused until memory is available.
     WithoutMemory,
 }
 
 impl Session {
     async fn run(mut self) {
         let ending = self.exchange().await;
-        debug!(client = ?self.seat.key(), ?ending, "MQTT connection ended");
+        debug!(client = ?self.seat.key(), ?ending, "MQTT connection closed");
         self.seat.leave();
         let mut kept = self.subscriptions.kept(self.link.connection.settled());
         // Closes the watches now, since the next connection of the client needs their permits.
         self.subscriptions = Subscriptions::new(false);
-        // What was received counts, also if its sender has left: most devices send a value and close the connection.
+        // Received messages are stored even after a disconnect, because most devices send a value and close the
+        // connection.
         let finishing = async {
             while let Some(stored) = self.pending.next().await {
                 self.acknowledge(stored);
@@ -236,14 +237,14 @@ impl Session {
         let is_elsewhere = matches!(ending, Ending::Closed(_, Some(Dismissal::Elsewhere)));
         let Session { service, cluster, sender, mut seat, will, link, mut keeper, .. } = self;
         let will = will.filter(|_| ending != Ending::Goodbye);
-        // The next connection of the client waits for the will, but not for the end of this one.
+        // The client's next connection waits for the will, but not for this socket to close.
         let is_replaced = matches!(ending, Ending::Closed(Closing::Replaced, _));
         let mut link = Some(link);
         if !is_replaced && let Some(link) = link.take() {
             Box::pin(link.end()).await;
         }
         if let Some(keeper) = keeper.as_mut().filter(|_| !is_elsewhere) {
-            // A later connection goes on from the last document then.
+            // On timeout, a later connection resumes from the last saved document.
             let _ = timeout(FINISH_TIMEOUT, keeper.leave(std::mem::take(&mut kept))).await;
         }
         if let Some(will) = will {
@@ -298,7 +299,7 @@ impl Session {
                 }
                 Step::News(news) => {
                     self.take(news);
-                    // Sent together.
+                    // Batches the messages that are ready into one write.
                     while self.link.connection.has_room()
                         && let Some(Some(news)) = self.subscriptions.next(true).now_or_never()
                     {
@@ -307,7 +308,7 @@ impl Session {
                 }
                 Step::KeeperNews(KeeperNews::Saved(confirmed, result)) => {
                     if let Err(refusal) = result {
-                        let why = format!("the session is not kept: {}", refusal.why);
+                        let why = format!("failed to store the session: {}", refusal.why);
                         self.service.report(&self.sender, "", &why);
                     }
                     if self.sender.registration.is_deleted() {
@@ -326,7 +327,8 @@ impl Session {
 
     async fn step(&mut self, reading: Reading) -> Step {
         let is_open = reading == Reading::Open;
-        // Connections that wait for memory with half a packet each would keep it from all others.
+        // The timeout also runs while waiting for memory. Otherwise connections with half a packet each could starve
+        // all others.
         let silent_at = self.link.connection.lost_at().filter(|_| reading != Reading::Full);
         let lost_at = silent_at.into_iter().chain(self.link.stuck_at()).min();
         let has_room = self.link.connection.has_room();
@@ -357,7 +359,7 @@ impl Session {
         }
     }
 
-    /// Reads the packets that have arrived, as long as more messages may be under way and there is memory for them.
+    /// Reads the received packets while the in-flight limit and the memory budget allow.
     fn read_packets(&mut self) -> Result<Reading, Ending> {
         loop {
             let in_flight_max = usize::from(self.service.limits.in_flight_max.get());
@@ -376,7 +378,7 @@ impl Session {
             match event {
                 None => {
                     if self.link.connection.unread() == 0 {
-                        // A client that is silent takes no memory from others.
+                        // An idle client holds no part of the memory budget.
                         self.share = Share::default();
                     }
                     return Ok(Reading::Open);
@@ -384,7 +386,7 @@ impl Session {
                 Some(Event::Publish(message, receipt)) => self.store(message, receipt),
                 Some(Event::TooLarge { topic, receipt }) => {
                     let allowed = self.service.limits.packet_bytes_max;
-                    let why = format!("more than {allowed} octets (mqtt.packet_bytes_max)");
+                    let why = format!("packet is larger than {allowed} bytes (mqtt.packet_bytes_max)");
                     let outcome = Outcome::Refused(MessageRefusal::new(RefusalCause::Quota, why));
                     self.pending.push_back(Box::pin(ready(Stored {
                         topic,
@@ -422,7 +424,7 @@ impl Session {
         }
     }
 
-    /// Begins to store a message.
+    /// Starts to store a message.
     fn store(&mut self, message: Message, receipt: Receipt) {
         let arrived = Instant::now();
         let cluster = Arc::clone(&self.cluster);
@@ -454,8 +456,8 @@ impl Session {
         self.compared.len() < COMPARISONS_MAX && self.compared.insert(container.clone())
     }
 
-    /// Returns true if the messages of a will's topic have a place. The operator learns now if they have none, since the
-    /// client may never disappear.
+    /// Returns true if a will's topic maps to a container. An invalid topic is reported to the operator now, because
+    /// the will may never be published.
     fn is_place(&self, message: &Message) -> bool {
         let Cluster { rules, writer, .. } = &*self.cluster;
         match rules.place(writer.scl(), &self.sender.client.entity, &message.topic) {
@@ -492,7 +494,7 @@ impl Session {
                     self.service.report(&self.sender, filter, &refusal.why);
                 }
                 match &mut self.keeper {
-                    // Confirmed once it is stored, so that it survives this edge.
+                    // Confirmed once stored, so that the subscription survives a crash of this edge.
                     Some(keeper) if opened.id.is_some() && !opened.filters.is_empty() => {
                         keeper.subscribe(opened)
                     }
@@ -511,7 +513,7 @@ impl Session {
         }
     }
 
-    /// Sends messages for which there was no room before.
+    /// Sends messages that were waiting for capacity.
     fn deliver_waiting(&mut self) {
         while self.link.connection.has_room()
             && self.link.connection.may_deliver(QoS::AtLeastOnce)
@@ -521,7 +523,7 @@ impl Session {
         }
     }
 
-    /// Sends a message to the client, or keeps it until the client has acknowledged others.
+    /// Sends a message to the client, or queues it until the client has acknowledged others.
     fn deliver(&mut self, arrived: Box<Arrived>) {
         let connection = &mut self.link.connection;
         let due = self.subscriptions.due(&self.cluster.rules, &arrived);
@@ -531,7 +533,7 @@ impl Session {
             {
                 self.service.metrics.deliveries.given_up.inc();
                 let why =
-                    "the client acknowledges newer messages, but not this one: it may be too large for it";
+                    "message dropped: the client acknowledges newer messages, but not this one, which may be too large for it";
                 self.service.report(&self.sender, &topic, why);
             }
             if !connection.may_deliver(subscription.qos) {
@@ -551,7 +553,7 @@ impl Session {
                 self.service.metrics.deliveries.sent.inc();
             } else {
                 self.service.metrics.deliveries.too_long.inc();
-                self.service.report(&self.sender, &topic, "the message is longer than its subscriber allows");
+                self.service.report(&self.sender, &topic, "the message exceeds the subscriber's maximum packet size");
             }
         }
         let connection = &self.link.connection;
@@ -559,7 +561,7 @@ impl Session {
     }
 }
 
-/// Waits until a client that has left is back.
+/// Waits until a disconnected client reconnects.
 async fn come_back(seat: &mut Seat, keeper: Option<&mut Keeper>) -> Dismissal {
     let elsewhere = async {
         match keeper {
@@ -573,7 +575,7 @@ async fn come_back(seat: &mut Seat, keeper: Option<&mut Keeper>) -> Dismissal {
     }
 }
 
-/// Publishes the will of a client, unless it comes back in time.
+/// Publishes a client's will, unless the client reconnects within the will delay.
 async fn publish(
     service: &Service,
     cluster: &Cluster,

@@ -1,4 +1,4 @@
-//! New messages of the containers at or below one path, for one subscription.
+//! A watch on the new messages of the containers at or below one path, for one subscription.
 
 use super::progress::{Checkpoint, MessagePlace};
 use crate::protocol::{MessageRefusal, RefusalCause};
@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tracing::debug;
 
-/// Time for one attempt to find the leaders.
+/// Timeout for one attempt to find the shard leaders.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
@@ -24,7 +24,7 @@ pub(super) enum Beginning {
     Next,
     /// The retained messages.
     Retained,
-    /// Those that an earlier connection has not got.
+    /// The messages that an earlier connection has not received.
     After(Checkpoint),
 }
 
@@ -42,15 +42,16 @@ pub(super) struct Source {
     entity: Entity,
     pub(super) scope: Path,
     observer: Observer,
-    /// Where it has begun.
+    /// The point from which the source started.
     pub(super) beginning: Checkpoint,
 }
 
 impl Source {
-    /// Begins to observe as soon as the cluster can. All messages that are stored from then on will come.
+    /// Opens the watch, and retries until the cluster is available. All messages that are stored from then on are
+    /// delivered.
     ///
     /// # Errors
-    /// A node does not offer this, or is full.
+    /// A node does not support watches, or has reached its limit.
     pub(super) async fn open(
         client: Client,
         scope: Path,
@@ -80,7 +81,7 @@ impl Source {
                     let why = "a node has no capacity for more watches (request.observers_max)";
                     return Err(MessageRefusal::new(RefusalCause::Quota, why));
                 }
-                Err(failure) => debug!(%failure, "an observer is not open yet"),
+                Err(failure) => debug!(%failure, "failed to open a watch; retrying"),
             }
             sleep(backoff.failed(rand::random())).await;
         };
@@ -89,7 +90,7 @@ impl Source {
         Ok(Source { client, entity, scope, observer, beginning })
     }
 
-    /// Waits for the next message. If the future is dropped, it comes with the next call.
+    /// Waits for the next message. This is cancel safe.
     pub(super) async fn next(&mut self) -> Arrival {
         loop {
             if let Some(arrival) = self.next_or_position().await {
@@ -98,7 +99,7 @@ impl Source {
         }
     }
 
-    /// Like [`Source::next`], but returns `None` when only the position has moved on.
+    /// Like [`Source::next`], but returns `None` when only the position has advanced.
     pub(super) async fn next_or_position(&mut self) -> Option<Arrival> {
         let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
         loop {
@@ -107,7 +108,7 @@ impl Source {
                 Ok(News::Arrival(arrival)) => return Some(arrival),
                 Ok(News::Position) => return None,
                 Ok(News::Unreadable) => continue,
-                Err(failure) => debug!(%failure, "an observer has ended"),
+                Err(failure) => debug!(%failure, "watch closed; reopening"),
             }
             sleep(backoff.failed(rand::random())).await;
             let observation = Observation {
@@ -117,34 +118,34 @@ impl Source {
             };
             match self.client.observe(observation, Instant::now() + OPEN_TIMEOUT).await {
                 Ok(observer) => self.observer = observer,
-                Err(failure) => debug!(%failure, "an observer is not open again"),
+                Err(failure) => debug!(%failure, "failed to reopen a watch"),
             }
         }
     }
 
-    /// Waits for the next retained message with which it has begun; `None`: it has returned them all.
+    /// Waits for the next of the initial retained messages. Returns `None` after the last one.
     pub(super) async fn next_retained(&mut self) -> Option<Arrival> {
         match self.observer.next_retained().await {
             Ok(arrival) => arrival,
             Err(failure) => {
-                debug!(%failure, "an observer has ended before all retained messages had come");
+                debug!(%failure, "watch closed before all retained messages had arrived");
                 None
             }
         }
     }
 
-    /// Returns true if an earlier connection of the client got the message.
+    /// Returns true if an earlier connection of the client received the message.
     fn is_seen(&self, arrival: &Arrival) -> bool {
         let seen = self.beginning.seen.get(&arrival.container);
         seen.is_some_and(|seen| MessagePlace::of(arrival) <= *seen)
     }
 
-    /// Returns true if an earlier connection of the client may have got the message.
+    /// Returns true if an earlier connection of the client may have received the message.
     pub(super) fn is_again(&self, arrival: &Arrival) -> bool {
         self.beginning.sent_until.is_some_and(|sent| arrival.instance.creation_time <= sent)
     }
 
-    /// Returns where another source goes on after the last message.
+    /// Returns the position from which another source would resume after the last message.
     pub(super) fn position(&mut self) -> Position {
         self.observer.position().clone()
     }

@@ -1,7 +1,7 @@
 //! The subscriptions of one connection.
 //!
-//! Each has a [`Source`] for each part of the tree where its containers may be. A source is asked for its next message once the
-//! last one was sent, so a client that reads slowly holds one message of each.
+//! A subscription has a [`Source`] for each subtree that may contain its containers. A source is polled only after its
+//! previous message was sent, so a slow client holds one message per source.
 
 use super::{
     Cluster,
@@ -32,15 +32,15 @@ use std::{
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 pub(super) struct Subscriptions {
-    /// By their filters, as sent.
+    /// Keyed by the filter as sent.
     active: HashMap<String, ActiveSubscription>,
-    /// True if they outlast the connection.
+    /// True for a persistent session.
     are_kept: bool,
-    /// Number of subscriptions since the beginning.
+    /// The number of subscriptions created so far.
     count: u64,
     opening: FuturesUnordered<BoxFuture<'static, Opened>>,
     arriving: FuturesUnordered<BoxFuture<'static, Option<Box<Arrived>>>>,
-    /// Messages for which the client has no room yet.
+    /// Messages that wait for capacity in the client's in-flight window.
     waiting: VecDeque<Box<Arrived>>,
 }
 
@@ -48,9 +48,9 @@ struct ActiveSubscription {
     subscription: Subscription,
     filter: TopicFilter,
     own_messages: OwnMessages,
-    /// By the paths of its sources.
+    /// Keyed by the path of each source.
     progress: HashMap<Path, Progress>,
-    /// Ends its sources.
+    /// Stops the subscription's sources.
     end: CancellationToken,
     _guard: DropGuard,
     number: u64,
@@ -74,46 +74,46 @@ struct NewSources {
     scopes: Vec<(Path, Beginning)>,
 }
 
-/// A filter that was asked for.
+/// A requested filter.
 struct Request {
     filter: String,
     qos: QoS,
     sources: Result<NewSources, MessageRefusal>,
 }
 
-/// The next thing that happens to the subscriptions.
+/// An event of the subscriptions.
 pub(super) enum News {
     Opened(Opened),
     Arrived(Box<Arrived>),
 }
 
-/// Subscriptions of one SUBSCRIBE that have begun.
+/// The result of opening the subscriptions of one SUBSCRIBE.
 #[derive(Default)]
 pub(super) struct Opened {
-    /// Of the packet; `None`: the subscriptions are those of an earlier connection.
+    /// The packet id, or `None` for subscriptions that were restored from a persistent session.
     pub(super) id: Option<NonZeroU16>,
     /// Filters whose subscriptions were added, changed or removed.
     pub(super) filters: Vec<String>,
     pub(super) answers: Vec<SubscriptionAnswer>,
-    /// By their filters.
+    /// The rejected filters, with their reasons.
     pub(super) refusals: Vec<(String, MessageRefusal)>,
     sources: Vec<(SourceKey, Source)>,
     /// Filter and number of the new subscriptions whose sources could not be opened.
     failed: Vec<(String, u64)>,
 }
 
-/// A message, with the source that waits until it was sent.
+/// A message with its source, which is paused until the message is sent.
 pub(super) struct Arrived {
     key: SourceKey,
     source: Source,
-    /// `None`: the source has only moved on.
+    /// `None` if only the source's position has advanced.
     arrival: Option<Arrival>,
 }
 
 /// A message for the client.
 pub(super) struct Due<'a> {
     pub(super) topic: String,
-    /// True if an earlier connection of the client may have got it.
+    /// True if an earlier connection of the client may have received the message.
     pub(super) is_again: bool,
     pub(super) arrival: &'a Arrival,
     pub(super) subscription: &'a Subscription,
@@ -131,8 +131,8 @@ impl Subscriptions {
         }
     }
 
-    /// Begins the subscriptions of one packet, which has its answer with [`News::Opened`]. `subscriptions_max`: limit for all of
-    /// the connection.
+    /// Starts the subscriptions of one SUBSCRIBE; [`News::Opened`] reports the result. `subscriptions_max` is the limit
+    /// for the whole connection.
     pub(super) fn add(
         &mut self,
         id: NonZeroU16,
@@ -151,8 +151,8 @@ impl Subscriptions {
         self.open(Some(id), requests, cluster, sender);
     }
 
-    /// Goes on with the subscriptions of an earlier connection. Returns false if the settings do not allow one of them any more;
-    /// then there are none.
+    /// Restores the subscriptions of an earlier connection. If the settings no longer allow one of them, restores none
+    /// and returns false.
     ///
     /// # Errors
     /// The entity has too many watches to resume all of them now.
@@ -179,7 +179,7 @@ impl Subscriptions {
                 if let (Beginning::After(checkpoint), Some(active)) =
                     (&*beginning, self.active.get_mut(&text))
                 {
-                    // The client may leave before its sources are open.
+                    // The client may disconnect before its sources are open.
                     active.progress.insert(scope.clone(), Progress::new(checkpoint.clone()));
                 }
             }
@@ -245,7 +245,7 @@ impl Subscriptions {
         }
     }
 
-    /// Opens the sources. `id` is that of the SUBSCRIBE; the subscriptions of a resumed session have none.
+    /// Opens the sources. `id` is the packet id of the SUBSCRIBE; the subscriptions of a resumed session have none.
     fn open(
         &mut self,
         id: Option<NonZeroU16>,
@@ -296,18 +296,19 @@ impl Subscriptions {
         self.opening.push(opening.boxed());
     }
 
-    /// Ends a subscription. Returns false if there is none.
+    /// Removes a subscription. Returns false if it does not exist.
     pub(super) fn remove(&mut self, filter: &str) -> bool {
         self.active.remove(filter).is_some()
     }
 
-    /// Waits for what comes next; `None` if there is nothing to wait for. `has_room`: messages are wanted.
+    /// Waits for the next event, or returns `None` if there is nothing to wait for. Messages are returned only if
+    /// `has_room`.
     pub(super) async fn next(&mut self, has_room: bool) -> Option<News> {
         loop {
             tokio::select! {
                 Some(opened) = self.opening.next() => return Some(News::Opened(self.start(opened))),
                 Some(arrived) = self.arriving.next(), if has_room => {
-                    // Else its source has ended.
+                    // `None` means that the source has stopped.
                     if let Some(arrived) = arrived {
                         return Some(News::Arrived(arrived));
                     }
@@ -355,7 +356,7 @@ impl Subscriptions {
         self.active.get_mut(&key.filter).filter(|active| active.number == key.number)
     }
 
-    /// Returns what the client gets of a message, if it has subscribed to that.
+    /// Returns the message to deliver, if the subscription matches it.
     pub(super) fn due<'a>(&'a mut self, rules: &TopicRules, arrived: &'a Arrived) -> Option<Due<'a>> {
         let Arrived { key, source, arrival } = arrived;
         let arrival = arrival.as_ref()?;
@@ -367,7 +368,7 @@ impl Subscriptions {
         (!is_own).then_some(Due { topic, is_again, arrival, subscription: &active.subscription })
     }
 
-    /// Lets the source of a message go on. `sent` and `settled` count the messages to the client.
+    /// Resumes the source of a message. `sent` and `settled` count the messages to the client.
     pub(super) fn finish(&mut self, arrived: Box<Arrived>, sent: u64, settled: u64) {
         let Arrived { key, mut source, arrival } = *arrived;
         let is_recorded = self.are_kept && !key.is_extra;
@@ -382,7 +383,7 @@ impl Subscriptions {
         self.await_next(key, source);
     }
 
-    /// Returns the subscriptions as they are kept for the next connection.
+    /// Returns the subscriptions in the form that is stored for the next connection.
     pub(super) fn kept(&mut self, settled: u64) -> Vec<KeptSubscription> {
         self.active.values_mut().map(|active| active.kept(settled)).collect()
     }
@@ -392,7 +393,7 @@ impl Subscriptions {
         filters.iter().filter_map(|filter| Some(self.active.get_mut(filter)?.kept(settled))).collect()
     }
 
-    /// Keeps a message until the client has room for it.
+    /// Queues a message until the client has capacity for it.
     pub(super) fn wait(&mut self, arrived: Box<Arrived>) {
         self.waiting.push_back(arrived);
     }
@@ -402,7 +403,7 @@ impl Subscriptions {
         self.waiting.pop_front()
     }
 
-    /// The client sends a message, which subscriptions may leave out when it comes back.
+    /// Records a message from the client, so that No Local subscriptions do not deliver it back.
     pub(super) fn leave_out(&mut self, container: &Path, payload: &Bytes) {
         for active in self.active.values_mut().filter(|active| active.subscription.leaves_out_own) {
             if active.filter.scopes().iter().any(|scope| container.is_below_or_at(scope)) {
@@ -411,7 +412,7 @@ impl Subscriptions {
         }
     }
 
-    /// A message of the client was not stored and will not come back.
+    /// Removes a recorded message that was not stored, and that no watch will therefore return.
     pub(super) fn expect_no_more(&mut self, container: &Path, payload: &Bytes) {
         for active in self.active.values_mut().filter(|active| active.subscription.leaves_out_own) {
             active.own_messages.remove(container, payload);

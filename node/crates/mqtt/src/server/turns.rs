@@ -1,14 +1,14 @@
-//! The order of messages for one container, while others overtake them.
+//! Per-container write order.
 
 use banyan_model::Path;
 use std::collections::HashMap;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
-/// Keeps messages for one container in their order, while others overtake them.
+/// Keeps the messages for one container in order, while messages for other containers can overtake them.
 #[derive(Default)]
 pub(super) struct Turns(HashMap<Path, oneshot::Receiver<()>>);
 
-/// Place of a message in the order of its container.
+/// A message's position in the write order of its container.
 pub(super) struct Turn {
     previous: Option<oneshot::Receiver<()>>,
     /// Dropped when the message is stored.
@@ -16,7 +16,7 @@ pub(super) struct Turn {
 }
 
 impl Turns {
-    /// Number of containers up to which those without a message under way are remembered.
+    /// The number of entries at which containers without a message in flight are removed.
     const REMEMBERED: usize = 256;
 
     pub(super) fn next(&mut self, container: &Path) -> Turn {
@@ -29,7 +29,7 @@ impl Turns {
 }
 
 impl Turn {
-    /// Waits for the message before. The next one waits until the result is dropped.
+    /// Waits for the previous message. The next message waits until the result is dropped.
     pub(super) async fn wait(self) -> oneshot::Sender<()> {
         if let Some(previous) = self.previous {
             // Nothing is ever sent: the sender is dropped.

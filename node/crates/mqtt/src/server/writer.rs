@@ -1,6 +1,7 @@
 //! Stores messages as contentInstances, and creates the containers of their senders.
 //!
-//! A message is tried again until the cluster answers: nearly all devices send it once and never ask what came of it.
+//! A message is retried until the cluster responds, because nearly all devices send it once and never check the
+//! outcome.
 
 use super::registration::Registration;
 use crate::{
@@ -22,11 +23,11 @@ use banyan_program::backoff::doubled;
 use std::{sync::Arc, time::Duration};
 use tokio::time::sleep;
 
-/// Pause before the next attempt if the cluster does not say how long.
+/// Retry delay if the cluster does not specify one.
 const PAUSE: Duration = Duration::from_secs(1);
-/// Longest pause between two attempts.
+/// Maximum retry delay.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
-/// Number of attempts after which the operator learns why a write is delayed. An election needs fewer.
+/// The number of attempts after which a delayed write is reported to the operator. An election needs fewer.
 const ATTEMPTS_UNREPORTED: u32 = 3;
 /// Number of segments in the path of a container directly below an application or an scl.
 const TOP_CONTAINER_SEGMENTS: usize = 4;
@@ -42,23 +43,23 @@ pub(super) struct Writer {
     point: ReferencePoint,
 }
 
-/// A client that has logged in, and its address.
+/// An authenticated client and its address.
 pub(super) struct Sender {
     pub(super) client: Client,
-    /// Its client id; empty if it left that to the server.
+    /// The client id, or empty if the server assigned it.
     pub(super) id: String,
     pub(super) peer: Peer,
     pub(super) credential: CredentialWatch,
     pub(super) registration: Registration,
 }
 
-/// What became of a message.
+/// The outcome of a message.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Outcome {
     Stored,
-    /// It is the newest value already.
+    /// The message duplicates a stored value.
     Repeated,
-    /// It is no value.
+    /// The message was dropped on purpose.
     Ignored,
     Refused(MessageRefusal),
     /// The client has lost its access for this reason, and its connection must close.
@@ -79,8 +80,8 @@ impl Writer {
         &self.scl
     }
 
-    /// Stores a message in a container. `is_own`: the container belongs to the sender, who may create it. `is_again`: it may
-    /// have come before, since clients send all retained messages with each connection.
+    /// Stores a message in a container. With `is_own`, the container belongs to the sender, which may create it. With
+    /// `is_again`, the message may be a duplicate, because clients resend all retained messages on each connection.
     pub(super) async fn store(
         &self,
         sender: &Sender,
@@ -100,7 +101,7 @@ impl Writer {
             return Outcome::Repeated;
         }
         let instance = || value::store(container, message, sender.client.entity.clone());
-        // An empty message is for those who subscribe now, and there is nobody to keep it for.
+        // An empty message is only for current subscribers, so no container is created for it.
         let answer = if is_own && !message.payload.is_empty() {
             self.create_instance(sender, container, instance).await
         } else {
@@ -109,7 +110,7 @@ impl Writer {
         match answer {
             Ok(answer) => match answer.status {
                 StatusCode::Created => Outcome::Stored,
-                // Readings with times of their own, which were sent again.
+                // Resent readings that have their own timestamps.
                 StatusCode::Ok => Outcome::Repeated,
                 StatusCode::NotFound if message.payload.is_empty() => Outcome::Ignored,
                 _ => Outcome::Refused(refusal(answer)),
@@ -119,10 +120,10 @@ impl Writer {
         }
     }
 
-    /// Stores an instance in a container of the sender, and creates that if it is missing.
+    /// Stores an instance in a container of the sender, and creates the container if it is missing.
     ///
     /// # Errors
-    /// The cluster refuses it.
+    /// The cluster rejects the write.
     pub(super) async fn store_own(
         &self,
         sender: &Sender,
@@ -146,7 +147,7 @@ impl Writer {
             self.create_containers(sender, container, was_registered).await?;
             answer = self.ask(sender, instance).await;
         }
-        // The operator's topics lead to many applications, none of which is its own.
+        // The operator's topics map to many applications, none of which is its own.
         let is_stored = matches!(answer.status, StatusCode::Created | StatusCode::Ok);
         if is_stored && !was_registered && sender.client.entity.0 != self.scl.base {
             sender.registration.confirm();
@@ -161,7 +162,7 @@ impl Writer {
         guard.wait_entity(&self.scl, &sender.client.entity).await;
     }
 
-    /// Returns true if a message has the value that its container got last.
+    /// Returns true if a message's payload equals the newest instance of its container.
     async fn is_newest(&self, sender: &Sender, container: &Path, message: &Message) -> bool {
         let latest = container.child("contentInstances").child("latest");
         let entity = &sender.client.entity;
@@ -174,8 +175,8 @@ impl Writer {
         }
     }
 
-    /// Creates a container and what is missing above it. `was_registered`: a missing application was deleted, and is not
-    /// created again.
+    /// Creates a container and its missing ancestors. With `was_registered`, a missing application has been deleted and
+    /// is not recreated.
     async fn create_containers(
         &self,
         sender: &Sender,
@@ -209,7 +210,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Sends a request until the cluster answers.
+    /// Retries a request until the cluster gives a definitive response.
     pub(super) async fn ask(
         &self,
         sender: &Sender,
@@ -233,13 +234,13 @@ impl Writer {
     }
 }
 
-/// Returns the pause after an answer: the time that it names, and more with each attempt.
+/// Returns the retry delay: the response's retry time, with exponential backoff and jitter.
 fn pause(answer: &ResponsePrimitive, attempt: u32) -> Duration {
     let wanted = answer.retry_after_ms.map_or(PAUSE, |ms| Duration::from_millis(ms.into()));
     doubled(wanted, PAUSE_MAX, attempt.saturating_add(1)).mul_f64(rand::random_range(0.5..1.0))
 }
 
-/// True if a resource exists after the answer to its creation.
+/// Returns true if the response to a CREATE shows that the resource exists.
 fn is_there(answer: &ResponsePrimitive) -> bool {
     matches!(answer.status, StatusCode::Created | StatusCode::Conflict)
 }
@@ -262,7 +263,7 @@ fn create(resource: &Path, sender: &Sender) -> RequestPrimitive {
 fn refusal(answer: ResponsePrimitive) -> MessageRefusal {
     match answer.status {
         StatusCode::NotFound => {
-            MessageRefusal::new(RefusalCause::Right, "no such container, or no right to write there")
+            MessageRefusal::new(RefusalCause::Right, "container not found, or no permission to write to it")
         }
         status => Refusal::new(status, answer.info).into(),
     }

@@ -1,5 +1,5 @@
-//! Tests of MQTT through the interface of the crate.
+//! Tests of MQTT through the crate's public interface.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests, too")]
+#![allow(clippy::unwrap_used, reason = "test helpers may unwrap too")]
 
 mod protocol;

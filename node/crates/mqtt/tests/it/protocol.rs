@@ -1,5 +1,5 @@
-//! MQTT as octets: what real clients send, and what they make of the answers. The connection has no socket, so its time is
-//! the test's.
+//! Byte-level MQTT tests: what real clients send, and how they react to responses. The connection has no socket, so the
+//! test controls time.
 
 mod limits;
 mod pieces;
@@ -77,7 +77,7 @@ impl Bench {
         self.connection.accept(&Acceptance::default(), NonZeroU16::MIN);
     }
 
-    /// Receives octets, and returns all that the client wants by them.
+    /// Feeds bytes to the connection, and returns the resulting events.
     fn events(&mut self, octets: &[u8]) -> Result<Vec<Event>, Fault> {
         self.connection.input().extend_from_slice(octets);
         let mut events = Vec::new();
@@ -90,12 +90,12 @@ impl Bench {
         Ok(events)
     }
 
-    /// Returns the octets that were sent to the client.
+    /// Returns the bytes that were sent to the client.
     fn sent(&mut self) -> Vec<u8> {
         self.connection.output().split().to_vec()
     }
 
-    /// Publishes a message and answers it.
+    /// Publishes a message and acknowledges it.
     fn publish(&mut self, octets: &[u8], refusal: Option<&MessageRefusal>) -> (String, Vec<u8>) {
         match self.events(octets).unwrap().as_slice() {
             [Event::Publish(message, receipt)] => {
@@ -135,13 +135,13 @@ fn clients_of_all_versions_log_in_and_publish() {
 }
 
 #[test]
-fn version_5_has_its_four_packets_and_learns_the_limits() {
+fn version_5_supports_qos_2_and_announces_the_limits() {
     let mut bench = Bench::new();
     bench.login(&FIVE());
     bench.accept();
     let accepted = bench.sent();
-    // Session expiry 0, receive maximum, packet size and topic aliases; no lower maximum of QoS is announced, because some
-    // clients send QoS 2 all the same.
+    // Session expiry 0, receive maximum, packet size and topic aliases. No lower maximum QoS is announced, because some
+    // clients send QoS 2 anyway.
     for property in [&[0x11, 0, 0, 0, 0][..], &[0x21, 0, 20], &[0x27, 0, 0, 3, 0xe8], &[0x22, 0, 32]] {
         assert!(accepted.windows(property.len()).any(|part| part == property), "{property:?}: {accepted:?}");
     }
@@ -156,8 +156,8 @@ fn version_5_has_its_four_packets_and_learns_the_limits() {
 }
 
 #[test]
-fn a_client_may_leave_its_id_to_the_server() {
-    // paho reconnects by version 5 like this: without an id, and without a new session.
+fn the_server_assigns_an_id_to_a_client_without_one() {
+    // paho reconnects like this with MQTT 5: without an id, and without Clean Start.
     let mut bench = Bench::new();
     let login = bench.login(&connect(5, 0, &[0], &[""]));
     assert!(login.client_id.is_empty() && !login.is_clean);
@@ -174,7 +174,7 @@ fn a_client_may_leave_its_id_to_the_server() {
 }
 
 #[test]
-fn what_is_no_login_ends_the_connection_with_an_answer_if_there_is_one() {
+fn an_invalid_first_packet_closes_the_connection_with_a_connack_where_one_applies() {
     for (octets, answer) in [
         (connect(6, 0x02, &[0], &["plug"]), &[0x20, 2, 0, 1][..]),
         // An authentication method.
@@ -189,35 +189,35 @@ fn what_is_no_login_ends_the_connection_with_an_answer_if_there_is_one() {
     ] {
         let mut bench = Bench::new();
         let result = bench.events(&octets);
-        // A request of HTTP looks like a long packet that has not ended, and runs into the time limit.
+        // An HTTP request looks like a long, incomplete packet, and runs into the timeout.
         let is_incomplete = matches!(&result, Ok(events) if events.is_empty());
         assert!(result.is_err() || is_incomplete && octets.starts_with(b"GET"), "{octets:?}: {result:?}");
         assert_eq!(bench.sent(), answer, "{octets:?}");
     }
     for hello in [THREE(), FIVE()] {
         let mut bench = Bench::with(&hello);
-        assert_eq!(bench.events(&hello).unwrap_err().to_string(), "a second CONNECT");
+        assert_eq!(bench.events(&hello).unwrap_err().to_string(), "received a second CONNECT");
     }
 }
 
 #[test]
-fn a_refused_message_is_acknowledged_and_version_5_gets_the_reason_in_one_line() {
+fn a_rejected_message_is_acknowledged_and_version_5_gets_the_reason_in_one_line() {
     let refusal = MessageRefusal::new(RefusalCause::Right, "no right\r\nto write there");
     let mut three = Bench::with(&THREE());
     assert_eq!(three.publish(&publish(2, "t", &[0, 7], b"1"), Some(&refusal)).1, [0x40, 2, 0, 7]);
-    assert_eq!(three.publish(&publish(2, "t", &[0, 8], b"1"), None).1, [0x40, 2, 0, 8], "it goes on");
+    assert_eq!(three.publish(&publish(2, "t", &[0, 8], b"1"), None).1, [0x40, 2, 0, 8], "the connection stays open");
 
     let message = packet(0x32, &[&text("t"), &[0, 7], &[0], b"1"]);
     let answer = Bench::with(&FIVE()).publish(&message, Some(&refusal)).1;
     assert_eq!(answer[..5], [0x40, answer.len() as u8 - 2, 0, 7, 0x87]);
     assert!(answer.ends_with(b"no right  to write there"), "{}", answer.escape_ascii());
-    // A client that takes only short packets gets no reason.
+    // A client with a small maximum packet size gets no reason string.
     let mut bench = Bench::with(&connect(5, 0x02, &[5, 0x27, 0, 0, 0, 20], &["plug"]));
     assert_eq!(bench.publish(&message, Some(&refusal)).1, [0x40, 4, 0, 7, 0x87, 0]);
 }
 
 #[test]
-fn a_message_that_is_too_large_is_skipped_in_any_pieces() {
+fn a_message_that_is_too_large_is_skipped_however_it_is_fragmented() {
     let large = publish(2, "bridge/devices", &[0, 7], &vec![b'x'; 3 * PACKET_BYTES_MAX]);
     let octets = [large, publish(2, "t", &[0, 8], b"1")].concat();
     for piece in [1, 7, 100, octets.len()] {
@@ -237,8 +237,8 @@ fn a_message_that_is_too_large_is_skipped_in_any_pieces() {
 }
 
 #[test]
-fn packet_ids_that_come_again_are_new_messages() {
-    // MicroPython counts from 1 again after each start.
+fn a_reused_packet_id_is_a_new_message() {
+    // MicroPython counts from 1 again after each restart.
     let mut bench = Bench::with(&connect(4, 0, &[], &["plug"]));
     for value in [b"1", b"2"] {
         assert_eq!(bench.publish(&publish(2, "t", &[0, 1], value), None).1, [0x40, 2, 0, 1]);
@@ -246,7 +246,7 @@ fn packet_ids_that_come_again_are_new_messages() {
 }
 
 #[test]
-fn a_number_stands_for_a_topic_once_it_is_known() {
+fn a_topic_alias_resolves_once_it_is_set() {
     let message = |topic: &str, alias: u8| packet(0x30, &[&text(topic), &[3, 0x23, 0, alias], b"1"]);
     let mut bench = Bench::with(&FIVE());
     assert_eq!(bench.publish(&message("tele/plug", 32), None).0, "tele/plug");
@@ -258,13 +258,13 @@ fn a_number_stands_for_a_topic_once_it_is_known() {
         bench.events(&octets).unwrap_err();
         assert_eq!(bench.sent()[..1], [0xe0], "DISCONNECT");
     }
-    // Without a number, the topic is empty and refused like any other impossible one.
+    // Without an alias, the topic is empty and is rejected like any other invalid topic.
     let empty = packet(0x30, &[&text(""), &[0], b"1"]);
     assert_eq!(bench.publish(&empty, None).0, "");
 }
 
 #[test]
-fn a_client_may_be_silent_for_one_and_a_half_times_what_it_promised() {
+fn a_client_may_be_idle_for_one_and_a_half_times_its_keep_alive() {
     let mut bench = Bench::with(&THREE());
     let seconds = |bench: &Bench| bench.connection.lost_at().map(|at| (at - bench.now).as_secs());
     assert_eq!(seconds(&bench), Some(90));
@@ -282,7 +282,7 @@ fn a_client_may_be_silent_for_one_and_a_half_times_what_it_promised() {
 }
 
 #[test]
-fn each_filter_of_a_subscription_has_its_answer() {
+fn each_filter_of_a_subscription_gets_its_own_result() {
     let filters = [&text("#")[..], &[1], &text("$SYS/#"), &[0]].concat();
     let mut bench = Bench::with(&THREE());
     let answers =
@@ -306,7 +306,7 @@ fn each_filter_of_a_subscription_has_its_answer() {
     }
     assert_eq!(bench.sent(), [0xb0, 2, 0, 10]);
 
-    // QoS 2 without its own messages, with the retain flag as published, and retained ones only with a new subscription.
+    // QoS 2 with No Local, Retain As Published, and retained messages only for a new subscription.
     let mut bench = Bench::with(&FIVE());
     let events = bench.events(&packet(0x82, &[&[0, 9], &[2, 0x0b, 7], &text("#"), &[0x1e]])).unwrap();
     let [Event::Subscribe { id, subscriptions }] = &events[..] else { panic!("{events:?}") };
@@ -324,7 +324,7 @@ fn each_filter_of_a_subscription_has_its_answer() {
     assert!(answer.ends_with(&[b'y', 0x97, 0]), "{}", answer.escape_ascii());
     bench.connection.answer_unsubscribe(NonZeroU16::MIN, &[true, false]);
     assert_eq!(bench.sent(), [0xb0, 5, 0, 1, 0, 0, 0x11]);
-    // A bridge of Mosquitto would send everything back for ever.
+    // A Mosquitto bridge would otherwise send every message back in an endless loop.
     let events =
         Bench::with(&connect(0x84, 0x02, &[], &["bridge"])).events(&packet(0x82, &[&[0, 9], &filters]));
     let Ok([Event::Subscribe { subscriptions, .. }]) = events.as_deref() else { panic!("{events:?}") };
@@ -344,7 +344,7 @@ fn delivery(topic: &str, qos: QoS) -> Delivery<'_> {
 }
 
 #[test]
-fn a_message_reaches_a_subscriber_with_each_promise() {
+fn a_message_reaches_a_subscriber_with_each_qos() {
     let mut bench = Bench::with(&THREE());
     assert!(bench.connection.deliver(&delivery("t", QoS::AtMostOnce)));
     assert_eq!(bench.sent(), publish(0, "t", &[], b"21.5"));
@@ -374,8 +374,8 @@ fn a_message_reaches_a_subscriber_with_each_promise() {
 }
 
 #[test]
-fn a_subscriber_gets_no_more_than_it_takes() {
-    // Receive maximum 2, packets of at most 30 octets.
+fn deliveries_respect_receive_maximum_and_maximum_packet_size() {
+    // Receive Maximum 2, Maximum Packet Size 30.
     let hello = connect(5, 0x02, &[8, 0x21, 0, 2, 0x27, 0, 0, 0, 30], &["plug"]);
     let mut bench = Bench::with(&hello);
     let long = Delivery { payload: vec![b'x'; 30].into(), ..delivery("t", QoS::AtLeastOnce) };
@@ -387,7 +387,7 @@ fn a_subscriber_gets_no_more_than_it_takes() {
     }
     assert!(!bench.connection.may_deliver(QoS::AtLeastOnce) && bench.connection.may_deliver(QoS::AtMostOnce));
     assert_eq!(bench.connection.give_up(), None);
-    // The client has acknowledged the second one only, and never will the first.
+    // The client has acknowledged only the second message, and will never acknowledge the first.
     assert!(bench.events(&[0x40, 2, 0, 4]).unwrap().is_empty());
     assert!(bench.connection.deliver(&delivery("u", QoS::AtLeastOnce)));
     assert_eq!(bench.connection.give_up().as_deref(), Some("t"));
@@ -395,7 +395,7 @@ fn a_subscriber_gets_no_more_than_it_takes() {
 }
 
 #[test]
-fn version_5_hears_why_a_connection_ends() {
+fn version_5_gets_the_reason_for_a_disconnect() {
     for (closing, code) in
         [(Closing::Stop, 0x8b), (Closing::Replaced, 0x8e), (Closing::Silence, 0x8d), (Closing::Revoked, 0x87)]
     {
@@ -410,7 +410,7 @@ fn version_5_hears_why_a_connection_ends() {
 }
 
 #[test]
-fn a_will_waits_for_its_time_and_no_longer_than_the_session() {
+fn the_will_delay_is_capped_by_the_session_expiry() {
     let properties = |expiry: u8| [5, 0x11, 0, 0, 0, expiry];
     let will = [&[5, 0x18, 0, 0, 0, 30][..], &text("state"), &text("offline")].concat();
     for (expiry, delay) in [(0, 0), (10, 10), (60, 30)] {
@@ -422,13 +422,13 @@ fn a_will_waits_for_its_time_and_no_longer_than_the_session() {
         assert_eq!((will.message.topic.as_str(), &will.message.payload[..]), ("state", &b"offline"[..]));
         assert!(will.message.is_retained);
     }
-    // Of QoS 2, as Home Assistant allows.
+    // A will with QoS 2, which Home Assistant allows.
     let login = Bench::new().login(&connect(4, 0x16, &[], &["plug", "state", "offline"]));
     assert_eq!(login.will.unwrap().delay, Duration::ZERO);
 }
 
 #[test]
-fn no_packet_breaks_the_machine() {
+fn no_corrupt_packet_causes_a_panic() {
     let will = [&[0][..], &text("state"), &text("offline")].concat();
     let three = [
         publish(0, "t", &[], b"21.5"),
@@ -464,7 +464,7 @@ fn no_packet_breaks_the_machine() {
                 let mut broken = sound.to_vec();
                 broken[position] = octet;
                 let mut bench = bench();
-                // Octets that follow may complete a packet whose length grew.
+                // Trailing bytes may complete a packet whose length grew.
                 let events = bench.events(&[&broken[..], &[0; 300]].concat()).unwrap_or_default();
                 for event in &events {
                     match event {
@@ -495,7 +495,7 @@ fn no_packet_breaks_the_machine() {
 }
 
 #[tokio::test]
-async fn who_a_client_is_follows_from_password_token_or_user() {
+async fn a_client_is_authenticated_by_password_token_or_user_name() {
     let secret = |text: &str| Secret(text.to_owned());
     let credentials = vec![
         Credential::Basic { user: "http://a".to_owned(), password: secret("p"), entity: "home".to_owned() },
@@ -542,7 +542,7 @@ async fn who_a_client_is_follows_from_password_token_or_user() {
 }
 
 #[test]
-fn a_value_keeps_its_octets_and_gets_a_media_type() {
+fn a_value_keeps_its_bytes_and_gets_a_media_type() {
     let container = Path::parse("containers/c").unwrap();
     for (octets, media_type, expected, form) in [
         (&b"21.5"[..], None, "text/plain", ContentForm::Text),
@@ -562,7 +562,7 @@ fn a_value_keeps_its_octets_and_gets_a_media_type() {
         assert_eq!(request.target.to_string(), "/containers/c/contentInstances");
         let Body::Representation(instance) = request.body else { panic!("no instance") };
         let Some(Value::Content(content)) = instance.get("content") else { panic!("no content") };
-        // What is sent again with times of its own is stored once.
+        // Resent readings with their own timestamps are deduplicated.
         assert!(matches!(
             request.readings,
             Some(ReadingsRequest::Store { once: true, is_retained: false, .. })
@@ -573,7 +573,7 @@ fn a_value_keeps_its_octets_and_gets_a_media_type() {
 }
 
 #[test]
-fn pieces_of_any_length_are_read_alike() {
+fn decoding_does_not_depend_on_fragmentation() {
     let packets = [
         publish(0x02, "home/power", &[0, 1], b"21.5"),
         publish(0x04, "home/power", &[0, 2], b"21.6"),
@@ -586,11 +586,11 @@ fn pieces_of_any_length_are_read_alike() {
     ];
     for count in 1..=packets.len() {
         for length in [1, 2, 7, 64, 255] {
-            // The first octet chooses version 3.1.1.
+            // The first byte selects version 3.1.1.
             pieces::check(&[&[1, length], packets[..count].concat().as_slice()].concat());
         }
     }
-    // What follows an empty packet is no part of it.
+    // The bytes after an empty packet are not part of it.
     pieces::check(b"\x00\x01\x10\x00\x00\x04MQTT\x04\x02\x00\x3c");
     pieces::check(b"i\t~\x00\x00\x04MQTT\x04TT\xABi\t");
 }

@@ -7,18 +7,18 @@ use super::{
 use crate::protocol::{QoS, RetainedWanted, SESSION_EXPIRY_MAX, Will, fault::Fault, string};
 use std::{num::NonZeroU16, time::Duration};
 
-/// Answers have reasons. They are left out for clients that take only shorter packets than this.
+/// Reason strings are omitted for clients whose maximum packet size is below this.
 const REASONS_FROM: usize = 1_024;
-/// Most characters of a reason.
+/// Maximum number of characters in a reason string.
 const REASON_MAX: usize = 200;
 
 pub(super) fn login(connect: v5::Connect, prepared: Prepared) -> Result<Login, Fault> {
     if connect.auth_method.is_some() {
         let fault =
-            Fault::new(DisconnectReasonCode::BadAuthenticationMethod, "unknown authentication method");
+            Fault::new(DisconnectReasonCode::BadAuthenticationMethod, "unsupported authentication method");
         return Err(Fault { connect_ack: &[0x20, 3, 0, 0x8c, 0], ..fault });
     }
-    // The will comes at the end of the session at the latest.
+    // The will is published when the session expires, at the latest.
     let session = u64::from(connect.session_expiry_interval_secs);
     let will = connect.last_will.map(|will| Will {
         message: Message {
@@ -49,11 +49,11 @@ pub(super) fn read(packet: v5::Packet) -> Result<Packet, Fault> {
     Ok(match packet {
         v5::Packet::Publish(publish) => publication(*publish),
         v5::Packet::PublishRelease(release) => Packet::Release(release.packet_id),
-        v5::Packet::PublishAck(ack) => Packet::Arrived(ack.packet_id),
-        v5::Packet::PublishComplete(complete) => Packet::Arrived(complete.packet_id),
-        // A refusal is the client's last word.
+        v5::Packet::PublishAck(ack) => Packet::Ack(ack.packet_id),
+        v5::Packet::PublishComplete(complete) => Packet::Ack(complete.packet_id),
+        // A PUBREC with an error code completes the exchange.
         v5::Packet::PublishReceived(received) if u8::from(received.reason_code) >= 0x80 => {
-            Packet::Arrived(received.packet_id)
+            Packet::Ack(received.packet_id)
         }
         v5::Packet::PublishReceived(received) => Packet::Received(received.packet_id),
         v5::Packet::Subscribe(subscribe) => {

@@ -10,7 +10,7 @@ use std::time::Duration;
 pub(super) fn login(connect: v3::Connect, prepared: Prepared) -> Result<Login, Fault> {
     if connect.client_id.is_empty() && !prepared.is_clean {
         // MQTT 3.1.1, 3.1.3.1.
-        let fault = Fault::protocol("only a client with a new session can leave its id to the server");
+        let fault = Fault::protocol("an empty client id requires a clean session");
         return Err(Fault { connect_ack: &[0x20, 2, 0, 2], ..fault });
     }
     let will = connect.last_will.map(|will| Will {
@@ -34,13 +34,14 @@ pub(super) fn login(connect: v3::Connect, prepared: Prepared) -> Result<Login, F
     })
 }
 
-/// `is_bridge`: the client is a server, which does not want back what it sends, and needs the retain flag to pass it on.
+/// Converts a decoded packet. A bridge (`is_bridge`) must not get its own messages back, and needs the retain flag to
+/// forward it.
 pub(super) fn read(packet: v3::Packet, is_bridge: bool) -> Result<Packet, Fault> {
     Ok(match packet {
         v3::Packet::Publish(publish) => publication(*publish),
         v3::Packet::PublishRelease { packet_id } => Packet::Release(packet_id),
         v3::Packet::PublishAck { packet_id } | v3::Packet::PublishComplete { packet_id } => {
-            Packet::Arrived(packet_id)
+            Packet::Ack(packet_id)
         }
         v3::Packet::PublishReceived { packet_id } => Packet::Received(packet_id),
         v3::Packet::Subscribe { packet_id: id, topic_filters } => {
@@ -64,7 +65,7 @@ pub(super) fn read(packet: v3::Packet, is_bridge: bool) -> Result<Packet, Fault>
     })
 }
 
-/// Returns a packet; `None` if version 3 has none for this answer.
+/// Returns the packet for a response, or `None` if version 3 has none.
 pub(super) fn write(answer: &Answer<'_>) -> Option<v3::Packet> {
     let connect_ack = |return_code, session_present| {
         v3::Packet::ConnectAck(v3::ConnectAck { return_code, session_present })
@@ -80,7 +81,7 @@ pub(super) fn write(answer: &Answer<'_>) -> Option<v3::Packet> {
             };
             connect_ack(return_code, false)
         }
-        // A refused message is acknowledged, too: otherwise the client repeats it forever.
+        // A rejected message is acknowledged too; otherwise the client resends it forever.
         Answer::Acknowledged { receipt: Receipt { id, has_release }, .. } => match (id?, has_release) {
             (packet_id, false) => v3::Packet::PublishAck { packet_id },
             (packet_id, true) => v3::Packet::PublishReceived { packet_id },

@@ -1,5 +1,5 @@
-//! The events of a connection do not depend on the pieces in which its octets arrive, and it holds no more of them than a packet
-//! may have. `fuzz` looks for inputs that break this.
+//! The events of a connection do not depend on how its input is fragmented, and it buffers no more than one packet.
+//! `fuzz` searches for inputs that violate this.
 
 use banyan_mqtt::protocol::{Acceptance, Connection, Delivery, Event, Limits, QoS, SubscriptionAnswer};
 use bytes::Bytes;
@@ -14,15 +14,14 @@ const LIMITS: Limits = Limits {
     in_flight_max: NonZeroU16::new(3).expect("not zero"),
     packet_timeout: Duration::from_secs(30),
 };
-/// Octets that a connection may reserve beyond those of a packet, for the next ones.
+/// The number of bytes that a connection may reserve beyond one packet, for the next packets.
 const ROOM: usize = 16 << 10;
 
-/// CONNECT of a client with an id and nothing else, for versions 3.1.1 and 5. They let more
-/// inputs get beyond it.
+/// Input prefixes: none, and a minimal CONNECT for versions 3.1.1 and 5, which lets more inputs get past the CONNECT.
 const BEGINNINGS: [&[u8]; 3] =
     [b"", b"\x10\x10\0\x04MQTT\x04\x02\0\x3c\0\x04plug", b"\x10\x11\0\x04MQTT\x05\x02\0\x3c\0\0\x04plug"];
 
-/// Reads the octets of a client. The first two choose a beginning and the length of the pieces.
+/// Checks a client's byte stream. The first two bytes select the prefix and the fragment length.
 pub(crate) fn check(octets: &[u8]) {
     let [beginning, length, octets @ ..] = octets else { return };
     let sent = [BEGINNINGS[usize::from(*beginning) % BEGINNINGS.len()], octets].concat();
@@ -31,7 +30,7 @@ pub(crate) fn check(octets: &[u8]) {
     assert_eq!(whole, pieces);
 }
 
-/// Returns the events, and what the client gets.
+/// Returns the events, and the bytes that the client receives.
 fn conversation(sent: &[u8], piece_length: usize) -> (Vec<String>, Vec<u8>) {
     let now = Instant::now();
     let mut connection = Connection::new(LIMITS, now);
