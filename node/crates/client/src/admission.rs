@@ -1,12 +1,12 @@
-//! Admission limit for requests in flight, shared fairly between their owners.
+//! Admission control for in-flight requests, shared fairly among their owners.
 //!
-//! An owner may hold as many places as are free: one alone gets half of the limit, and n busy ones get 1/(n+1) each,
-//! while one part stays free for the next. So fairness needs no queue, and an owner with few requests is not refused
-//! because another has many.
+//! An owner may hold as many permits as are free: a single owner gets half of the limit, and n busy owners get 1/(n+1)
+//! each, while one share stays free for the next owner. Fairness therefore needs no queue, and an owner with few
+//! requests is not rejected because another has many.
 //!
-//! The limit can be lowered while the component behind it is overloaded, and rises again as it keeps up: then new
-//! requests are refused at once instead of waiting until it is too late. Owners that hold less than their share are
-//! admitted a little longer, so that they are not refused because of the others.
+//! The limit can be lowered while the downstream component is overloaded, and rises again as that component keeps up.
+//! New requests are then rejected immediately instead of waiting until they time out. Owners below their fair share are
+//! admitted up to a slightly higher limit, so that they are not rejected because of the others.
 
 use parking_lot::Mutex;
 use std::{
@@ -16,36 +16,36 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Minimum of a lowered limit, unless the capacity is smaller.
+/// Lower bound of a reduced limit, unless the capacity is smaller.
 const PLACES_MIN: usize = 32;
-/// Factor by which the limit is lowered.
+/// Factor by which each reduction multiplies the limit.
 const KEPT: f64 = 0.8;
-/// Factor by which a lowered limit is higher for owners that hold less than their share.
+/// Factor by which a reduced limit is raised for owners below their fair share.
 const BELOW_SHARE: f64 = 1.5;
-/// Minimum time between two reductions: requests that fail until then were admitted before the first.
+/// Minimum interval between two reductions. Requests that fail within it were admitted before the first reduction.
 const NARROW_EVERY: Duration = Duration::from_millis(200);
-/// Number of places that are added while as many requests finish as there are places.
+/// Number of permits that the limit gains for each full window of completed requests.
 const WIDER_BY: f64 = 4.0;
 
 /// Capacity of an admission limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Capacity {
-    /// Limit of places in total.
+    /// Maximum total number of permits.
     pub places: usize,
-    /// Limit of places for one owner; a value above `places` has no effect.
+    /// Maximum number of permits per owner; a value above `places` has no effect.
     pub places_each: usize,
-    /// Limit of octets in total.
+    /// Maximum total number of bytes.
     pub bytes: usize,
 }
 
 impl Capacity {
-    /// Limits the number of places, but not their size.
+    /// Returns a capacity that limits the number of permits, but not their size.
     pub fn places(places: usize) -> Capacity {
         Capacity { places, places_each: usize::MAX, bytes: usize::MAX }
     }
 }
 
-/// The admission limit; `K` identifies the owner of a place.
+/// An admission limiter; `K` identifies the owner of a permit.
 #[derive(Debug)]
 pub struct AdmissionLimiter<K: Eq + Hash + Clone> {
     capacity: Capacity,
@@ -54,7 +54,7 @@ pub struct AdmissionLimiter<K: Eq + Hash + Clone> {
 
 #[derive(Debug)]
 struct LimitUse<K> {
-    /// Current limit of places, at most that of the capacity.
+    /// Current permit limit, at most the capacity.
     places: f64,
     last_narrowed: Option<Instant>,
     total: Share,
@@ -67,7 +67,7 @@ struct Share {
     bytes: usize,
 }
 
-/// A place that counts towards the limit until it is dropped.
+/// A permit that counts toward the limit until it is dropped.
 #[derive(Debug)]
 pub struct Permit<K: Eq + Hash + Clone> {
     limiter: Arc<AdmissionLimiter<K>>,
@@ -76,7 +76,7 @@ pub struct Permit<K: Eq + Hash + Clone> {
 }
 
 impl<K: Eq + Hash + Clone> AdmissionLimiter<K> {
-    /// Creates a limit of which nothing is used.
+    /// Creates a limiter with no permits in use.
     pub fn new(capacity: Capacity) -> Arc<AdmissionLimiter<K>> {
         let places = capacity.places as f64;
         let usage =
@@ -85,13 +85,14 @@ impl<K: Eq + Hash + Clone> AdmissionLimiter<K> {
     }
 
     /// See [`AdmissionLimiter::admit`].
-    #[deprecated(note = "named `admit`")]
+    #[deprecated(note = "renamed to `admit`")]
     pub fn enter(self: &Arc<Self>, owner: K, bytes: usize) -> Option<Permit<K>> {
         self.admit(owner, bytes)
     }
 
-    /// Takes a place for `bytes` octets; `None` if the limit is reached, in total or for this owner. A request that is
-    /// larger than a fair share is admitted if it fits and its owner holds nothing else; otherwise it would never be.
+    /// Acquires a permit for a request of size `bytes`. Returns `None` if the total limit or the owner's limit is
+    /// reached. A request larger than a fair share is admitted if it fits and its owner holds no other permit;
+    /// otherwise it could never be admitted.
     pub fn admit(self: &Arc<Self>, owner: K, bytes: usize) -> Option<Permit<K>> {
         let Capacity { places_each, bytes: bytes_max, .. } = self.capacity;
         let mut usage = self.usage.lock();
@@ -116,7 +117,7 @@ impl<K: Eq + Hash + Clone> AdmissionLimiter<K> {
         Some(Permit { limiter: self.clone(), owner, bytes })
     }
 
-    /// Lowers the limit below the current use, because the component behind it is overloaded.
+    /// Lowers the limit below the current usage, because the downstream component is overloaded.
     pub fn narrow(&self) {
         let mut usage = self.usage.lock();
         let now = Instant::now();
@@ -128,7 +129,7 @@ impl<K: Eq + Hash + Clone> AdmissionLimiter<K> {
         usage.places = (usage.places.min(usage.total.places as f64) * KEPT).max(places_min);
     }
 
-    /// Raises the limit, after a request that finished in time.
+    /// Raises the limit after a request has completed in time.
     pub fn widen(&self) {
         let places_max = self.capacity.places as f64;
         let mut usage = self.usage.lock();
@@ -137,12 +138,12 @@ impl<K: Eq + Hash + Clone> AdmissionLimiter<K> {
         }
     }
 
-    /// Returns true if the limit is lowered.
+    /// Returns true if the limit is currently reduced.
     pub fn is_narrow(&self) -> bool {
         self.usage.lock().places < self.capacity.places as f64
     }
 
-    /// Returns true if this owner holds nothing.
+    /// Returns true if the owner holds no permits.
     pub fn is_empty_of(&self, owner: &K) -> bool {
         !self.usage.lock().by_owner.contains_key(owner)
     }
@@ -166,7 +167,7 @@ impl<K: Eq + Hash + Clone> Drop for Permit<K> {
         usage.total.remove(self.bytes);
         if let Some(own) = usage.by_owner.get_mut(&self.owner) {
             own.remove(self.bytes);
-            // The map has only the owners that hold a place.
+            // The map contains only owners that hold a permit.
             if own.places == 0 {
                 usage.by_owner.remove(&self.owner);
             }
@@ -178,7 +179,7 @@ impl<K: Eq + Hash + Clone> Drop for Permit<K> {
 mod tests {
     use super::*;
 
-    /// Lets every owner in turn take places until the limit is reached; returns the number for each.
+    /// Acquires permits for the owners round-robin until the limit is reached, and returns the count for each owner.
     fn crowd(
         limiter: &Arc<AdmissionLimiter<&'static str>>,
         names: &[&'static str],
@@ -200,18 +201,18 @@ mod tests {
     }
 
     #[test]
-    fn one_alone_gets_half_and_several_get_the_same() {
+    fn a_single_owner_gets_half_and_several_get_equal_shares() {
         let limiter = AdmissionLimiter::new(Capacity::places(120));
         let (alone, permits) = crowd(&limiter, &["a"]);
         assert_eq!(alone, [60]);
         drop(permits);
         let (three, _permits) = crowd(&limiter, &["a", "b", "c"]);
         assert_eq!(three, [30, 30, 30]);
-        assert!(limiter.admit("late", 1).is_some(), "who holds nothing is let in");
+        assert!(limiter.admit("late", 1).is_some(), "an owner without permits is admitted");
     }
 
     #[test]
-    fn who_was_there_first_keeps_what_it_has_and_gets_no_more() {
+    fn the_first_owner_keeps_its_permits_but_gets_no_more() {
         let limiter = AdmissionLimiter::new(Capacity::places(120));
         let (_, first) = crowd(&limiter, &["greedy"]);
         let (late, _permits) = crowd(&limiter, &["late"]);
@@ -223,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn a_room_is_narrowed_to_less_than_is_taken_and_grows_again() {
+    fn the_limit_drops_below_the_usage_and_recovers() {
         let limiter = AdmissionLimiter::new(Capacity::places(10_000));
         let permits: Vec<_> = (0..200).map(|_| limiter.admit("a", 0).expect("there is room")).collect();
         limiter.narrow();
@@ -234,7 +235,7 @@ mod tests {
         assert!(limiter.admit("a", 0).is_none());
         drop((permits, more));
         let (alone, permits) = crowd(&limiter, &["a"]);
-        assert_eq!(alone, [80], "half of 160: the second time was too soon to count");
+        assert_eq!(alone, [80], "half of 160: the second reduction came too soon to count");
         drop(permits);
         for _ in 0..40 {
             limiter.widen();
@@ -250,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn the_narrowest_room_has_some_places_left() {
+    fn the_limit_never_drops_below_the_minimum() {
         let limiter = AdmissionLimiter::new(Capacity::places(100));
         limiter.narrow();
         assert_eq!(crowd(&limiter, &["a", "b", "c"]).0, [8, 8, 8], "of 32");
@@ -260,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_passes_its_own_limit_and_all_together_not_the_capacity() {
+    fn the_per_owner_limit_and_the_total_capacity_are_enforced() {
         let limiter = AdmissionLimiter::new(Capacity { places: 100, places_each: 7, bytes: 1_000 });
         assert_eq!(crowd(&limiter, &["a"]).0, [7]);
         let mut permits = Vec::new();
@@ -272,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn octets_are_shared_like_places_and_what_is_large_is_let_in_alone() {
+    fn bytes_are_shared_fairly_and_a_large_request_is_admitted_alone() {
         let limiter =
             AdmissionLimiter::new(Capacity { places: 1_000, places_each: usize::MAX, bytes: 1_000 });
         assert!(limiter.admit("a", 1_001).is_none());

@@ -1,4 +1,5 @@
-//! The client of the cluster. Below `client/` are its methods by subject, and the state that all requests of a process share.
+//! The cluster client. The modules in `client/` contain its methods by topic, and the state that all requests of a
+//! process share.
 
 mod all_shards;
 mod channels;
@@ -28,14 +29,15 @@ use std::{sync::Arc, time::Duration};
 use tokio::{sync::watch, task::AbortHandle, time::Instant};
 use tonic::transport::Channel;
 
-/// Limit for an encoded request; it fits into one frame with a margin.
+/// Maximum size of an encoded request, which fits into one frame with a margin.
 const REQUEST_BYTES_MAX: usize = 32 << 20;
-/// Weight of a small request in the limit for octets.
+/// Minimum size that a request counts toward the byte limit.
 const REQUEST_BYTES_MIN: usize = 256;
-/// Retry-After when the limits of this client are reached.
+/// Retry-After value when this client's limits are reached.
 const BUSY_RETRY_AFTER: Duration = Duration::from_millis(500);
 
-/// Client of the cluster. Use one for each process and clone it, which is cheap; its streams close with the last clone.
+/// Cluster client. Create one per process and clone it, which is cheap. Its streams close when the last clone is
+/// dropped.
 #[derive(Clone)]
 pub struct Client {
     inner: Arc<Inner>,
@@ -52,7 +54,7 @@ impl Drop for Inner {
     }
 }
 
-/// Source of the request id; requests that change nothing have none.
+/// Source of the request id. Read-only requests have no id.
 enum RequestIdSource {
     None,
     Own,
@@ -60,17 +62,17 @@ enum RequestIdSource {
 }
 
 banyan_metrics::counters! {
-    /// Requests above a limit, by the name of its setting.
+    /// Requests rejected by a limit, labeled with the name of its setting.
     pub struct AdmissionRefusals {
         /// There were too many requests in total, or for one subtree.
         in_flight = "limits.in_flight_max",
-        /// The shard was overloaded when it was last asked.
+        /// The shard was overloaded at the last request.
         overloaded = "subtree.write_within_ms",
     }
 }
 
 impl Client {
-    /// Starts to look for the cluster, without waiting for it. Must be called in a tokio runtime.
+    /// Creates a client and starts connecting to the cluster in the background. Must be called within a tokio runtime.
     ///
     /// # Errors
     /// [`ConfigError`].
@@ -88,23 +90,22 @@ impl Client {
         Ok(Client { inner: Arc::new(Inner { shared, follower }) })
     }
 
-    /// Sends `request` to the cluster and waits for the answer, until `deadline` at most. If the future is dropped, the
-    /// request may still be carried out.
+    /// Sends `request` to the cluster and waits for the response until `deadline`. If the future is dropped, the
+    /// request may still be executed.
     ///
     /// # Errors
-    /// [`RequestError`]; its `response()` is the answer for the issuer.
+    /// [`RequestError`]; its `response()` is the response for the issuer.
     pub fn submit(
         &self,
         request: RequestPrimitive,
         deadline: Instant,
     ) -> impl Future<Output = Result<ResponsePrimitive, RequestError>> {
-        // Each `async fn` on the way would hold, and move, another copy of the request.
+        // Not an `async fn`, because each such layer would hold and move another copy of the request.
         self.submit_as(RequestId::default(), request, deadline)
     }
 
-    /// Like [`Client::submit`], with a request id of the caller: everything sent under the same id counts as the same
-    /// request. An id of zeros stands for none. If `request` creates a child of a root collection, the child must have
-    /// a name.
+    /// Like [`Client::submit`], with a caller-supplied request id: requests with the same id are deduplicated. An
+    /// all-zero id means no id. If `request` creates a child of a root collection, the child must have a name.
     ///
     /// # Errors
     /// [`RequestError`].
@@ -128,23 +129,23 @@ impl Client {
         response(self.ask(target, what, size, id_source, deadline).await?)
     }
 
-    /// Returns true if there is a shard map and a stream to at least one node.
+    /// Returns true if the client has a shard map and a stream to at least one node.
     pub fn ready(&self) -> bool {
         self.inner.shared.map().is_some() && self.inner.shared.links.read().values().any(|link| link.is_up())
     }
 
-    /// Returns a receiver for the reasons why no node could be followed in the last round; empty before the first one. They
-    /// matter while the client is not [`Client::ready`].
+    /// Returns a receiver for the errors of the last failed round of fetching the cluster map; empty before the first
+    /// round. The errors are relevant while the client is not [`Client::ready`].
     pub fn failure(&self) -> watch::Receiver<String> {
         self.inner.shared.failure.subscribe()
     }
 
-    /// Returns the counters of requests that this client refused without asking the cluster.
+    /// Returns the counters of requests that this client rejected without contacting the cluster.
     pub fn refused(&self) -> &Arc<AdmissionRefusals> {
         &self.inner.shared.refused
     }
 
-    /// Returns a receiver for the newest shard map; `None` until the cluster was found.
+    /// Returns a receiver for the latest shard map, which is `None` until the client has reached the cluster.
     pub fn map(&self) -> watch::Receiver<Option<Arc<Map>>> {
         self.inner.shared.map.subscribe()
     }
@@ -152,7 +153,7 @@ impl Client {
     /// Opens a separate connection to a member, for services other than requests.
     ///
     /// # Errors
-    /// [`TransportError`]; [`TransportError::Address`] for a node that the map does not have.
+    /// [`TransportError`]; [`TransportError::Address`] for a node that is not in the map.
     pub async fn connect(&self, node: NodeId) -> Result<Channel, TransportError> {
         let shared = &self.inner.shared;
         let member = shared.map().and_then(|map| map.members.get(&node).cloned());
@@ -176,7 +177,7 @@ impl Client {
         self.ask(target, what, 0, RequestIdSource::None, deadline).await
     }
 
-    /// Like `internal`, for a question that the node holds for at most `hold`; it does not count towards
+    /// Like `internal`, for a long poll that the node holds for at most `hold`. The poll does not count toward
     /// `in_flight_max`.
     pub(crate) async fn internal_held(
         &self,
@@ -198,7 +199,7 @@ impl Client {
             what,
             bytes,
         };
-        // Only a node that is silent for longer counts as frozen.
+        // The node counts as unresponsive only after the hold time has passed.
         request::ask(shared, target, question, hold + request::PATIENCE).await
     }
 
@@ -224,7 +225,7 @@ impl Client {
     ) -> Result<answer::What, RequestError> {
         let shared = &*self.inner.shared;
         if bytes > REQUEST_BYTES_MAX {
-            return Err(RequestError::Refused(format!("{bytes} bytes are more than {REQUEST_BYTES_MAX}")));
+            return Err(RequestError::Refused(format!("request size {bytes} exceeds {REQUEST_BYTES_MAX} bytes")));
         }
         let weight = bytes.max(REQUEST_BYTES_MIN).min(shared.config.in_flight_bytes_max);
         let busy = |limit: &Counter, retry_after| {
@@ -279,7 +280,7 @@ pub(crate) fn unexpected(answer: &answer::What) -> RequestError {
         answer::What::Discovered(_) => "discovered",
         answer::What::Keys(_) => "keys",
         answer::What::Policies(_) => "policies",
-        _ => "answer",
+        _ => "response",
     };
-    RequestError::Answer(ConversionError::Unknown { what: kind, value: "not asked for".to_owned() })
+    RequestError::Answer(ConversionError::Unknown { what: kind, value: "does not match the request".to_owned() })
 }

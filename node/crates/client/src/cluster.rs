@@ -1,13 +1,13 @@
-//! State of the whole cluster at one moment, combined from the answers of its members.
+//! A snapshot of the cluster's state, combined from the status responses of its members.
 //!
-//! A group's leader reports its term and committed index, each replica its own progress. Members that do not answer are
-//! shown as silent, and their part is missing.
+//! A group's leader reports the term and the committed index, and each replica reports its own progress. Members that
+//! do not respond are shown as unresponsive, and their data is missing.
 
 use banyan_proto::v1::{DirectoryState, GroupStatus, NodeInfo, NodeStatus, ShardInfo, StatusRequest};
 use serde::Serialize;
 use std::collections::HashMap;
 
-/// Number of the keys' group.
+/// The id of the key group.
 pub const KEYS: u64 = 1 << 32;
 
 /// State of a cluster; its JSON form is the output of `banyan ctl status -o json`.
@@ -19,7 +19,7 @@ pub struct Cluster {
     pub epoch: u64,
     pub scl_id: String,
     pub scl_base: String,
-    /// Number of the cluster from whose backup this one was founded.
+    /// The id of the cluster from whose backup this cluster was restored.
     pub restored_from: Option<String>,
     pub members: Vec<Member>,
     pub groups: Vec<Group>,
@@ -35,37 +35,37 @@ pub struct Member {
     pub release: String,
     /// `member`, `draining` or `leaving`.
     pub state: &'static str,
-    /// True if it answered.
+    /// True if the node responded.
     pub answers: bool,
-    /// Why it is not ready; `None`: it is, or did not answer.
+    /// Why the node is not ready; `None` if it is ready or did not respond.
     pub not_ready: Option<String>,
     pub replicas: usize,
     /// Number of replicas that are moving to other members.
     pub leaving: usize,
     pub leads: usize,
-    /// `None` if it did not answer.
+    /// `None` if the node did not respond.
     pub disk_bytes: Option<u64>,
-    /// Free space of its file system; `None` if unknown.
+    /// Free space on the node's file system; `None` if unknown.
     pub free_bytes: Option<u64>,
-    /// Milliseconds by which its clock is ahead of most others, or behind if negative; `None`: it is right, or no member
-    /// compares the clocks.
+    /// Offset of the node's clock from most other members in milliseconds, negative if it is behind. `None` if the
+    /// clock is correct or no member compares clocks.
     pub clock_offset_ms: Option<i64>,
 }
 
-/// A shard, the directory or the keys.
+/// A Raft group: a shard, the metadata group or the key group.
 #[derive(Debug, Serialize)]
 #[allow(missing_docs)]
 pub struct Group {
     pub group: u64,
     pub name: String,
-    /// `None` if no member that answers leads the group.
+    /// `None` if no responding member leads the group.
     pub leader: Option<String>,
     pub leader_address: Option<String>,
     pub term: u64,
     pub committed_index: u64,
     /// `awake`, `asleep`, `moving`, `splitting` or `leaderless`.
     pub state: &'static str,
-    /// The slots of a shard; the directory and the keys have none.
+    /// The slot range of a shard. The metadata group and the key group have none.
     pub first_slot: Option<String>,
     pub last_slot: Option<String>,
     pub replicas: Vec<Replica>,
@@ -79,15 +79,15 @@ pub struct Replica {
     /// Leader, Follower, Candidate or Learner; `None` if its node does not report it.
     pub role: Option<String>,
     pub applied_index: Option<u64>,
-    /// Number of committed entries that it has not applied yet. Its leader and its node reported them at slightly
-    /// different times.
+    /// Number of committed entries that the replica has not applied yet. This is approximate, because the leader and
+    /// the replica report at slightly different times.
     pub lag: Option<u64>,
-    /// True if it is moving to another member.
+    /// True if the replica is moving to another member.
     pub leaving: bool,
 }
 
 impl Cluster {
-    /// Combines the directory with the answers of the members.
+    /// Combines the cluster metadata with the members' status responses.
     pub fn of(state: Option<DirectoryState>, answers: &[NodeStatus]) -> Cluster {
         let Some(state) = state else {
             return Cluster {
@@ -116,12 +116,12 @@ impl Cluster {
     }
 }
 
-/// Returns the number of a cluster or node in the form shown to users.
+/// Formats a cluster id or node id for display.
 pub fn number(of: u64) -> String {
     format!("{of:016x}")
 }
 
-/// Returns the name of the directory, the keys' group or a shard.
+/// Returns the display name of the metadata group, the key group or a shard.
 pub fn named(group: u64) -> String {
     match group {
         0 => "directory".to_owned(),
@@ -143,10 +143,10 @@ pub fn standing(node: u64, state: &DirectoryState) -> &'static str {
     }
 }
 
-/// Reports of the members, by node and by group.
+/// The members' reports, indexed by node and by group.
 struct Reports<'a> {
     nodes: HashMap<u64, &'a NodeStatus>,
-    /// By group and node.
+    /// Keyed by group and node.
     replicas: HashMap<(u64, u64), &'a GroupStatus>,
     leaders: HashMap<u64, (&'a GroupStatus, &'a NodeInfo)>,
 }
@@ -166,7 +166,7 @@ impl<'a> Reports<'a> {
     }
 }
 
-/// Number of replicas that a member has, gives away, and leads.
+/// Number of replicas that a member hosts, is moving away, and leads.
 #[derive(Clone, Copy, Default)]
 struct Load {
     replicas: usize,
@@ -174,7 +174,7 @@ struct Load {
     leads: usize,
 }
 
-/// Returns the load of each member, by its number.
+/// Returns the load of each member, keyed by node id.
 fn loads(state: &DirectoryState, groups: &[Group]) -> HashMap<String, Load> {
     let mut loads: HashMap<String, Load> = HashMap::new();
     for shard in shards(state) {
@@ -217,7 +217,7 @@ fn member(
     }
 }
 
-/// Returns what the directory's leader says of a member's clock.
+/// Returns a member's clock offset as reported by the metadata group's leader.
 fn clock_offset(node: u64, reports: &Reports<'_>) -> Option<i64> {
     let (_, directory_leader) = reports.leaders.get(&0)?;
     let clocks = &reports.nodes.get(&directory_leader.node)?.clocks;
@@ -225,7 +225,7 @@ fn clock_offset(node: u64, reports: &Reports<'_>) -> Option<i64> {
 }
 
 fn groups(state: &DirectoryState, reports: &Reports<'_>) -> Vec<Group> {
-    // Only the directory's replicas report its voters.
+    // Only the metadata group's own replicas report its voters.
     let voters = reports.nodes.keys().filter_map(|node| reports.replicas.get(&(0, *node)));
     let voters = voters.max_by_key(|group| (group.term, group.applied_index));
     let directory = voters.map(|group| group.voters.clone()).unwrap_or_default();
@@ -271,7 +271,7 @@ fn group(id: u64, nodes: &[u64], shard: Option<&ShardInfo>, reports: &Reports<'_
     }
 }
 
-/// Returns the question for a node's status, without the directory if this is still the newest.
+/// Returns a status request that omits the cluster metadata from the response if `known` is still current.
 pub fn status_after(known: Option<&DirectoryState>) -> StatusRequest {
     known.map_or_else(StatusRequest::default, |known| StatusRequest {
         cluster: known.cluster,
@@ -279,18 +279,18 @@ pub fn status_after(known: Option<&DirectoryState>) -> StatusRequest {
     })
 }
 
-/// Returns the newest directory that a member reported.
+/// Returns the latest cluster metadata that any member reported.
 pub fn directory(answers: &[NodeStatus]) -> Option<DirectoryState> {
     let directories = answers.iter().filter_map(|member| member.directory.as_ref());
     directories.max_by_key(|directory| directory.epoch).cloned()
 }
 
-/// Returns the node that reports to lead a group in the newest term, and its status of the group.
+/// Returns the node that claims to lead a group in the highest term, and its status for that group.
 pub fn leader(answers: &[NodeStatus], group: u64) -> Option<(&GroupStatus, &NodeInfo)> {
     leaders(answers).remove(&group)
 }
 
-/// Returns the same for all groups, by their numbers.
+/// Like `leader`, for all groups, keyed by group id.
 pub fn leaders<'a>(
     answers: impl IntoIterator<Item = &'a NodeStatus>,
 ) -> HashMap<u64, (&'a GroupStatus, &'a NodeInfo)> {
@@ -310,7 +310,7 @@ pub fn leaders<'a>(
 mod tests {
     use super::*;
 
-    /// Would take hours if each shard were looked for at each node.
+    /// Would take hours if every node were searched for every shard.
     #[test]
     fn a_thousand_nodes_are_combined() {
         let shards: Vec<ShardInfo> = (1..=30_000)

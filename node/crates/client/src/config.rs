@@ -1,17 +1,18 @@
-//! Settings of a client.
+//! Client settings.
 
 use crate::transport::{Tls, TransportError};
 
-/// Settings of a client.
+/// Client settings.
 #[derive(Debug, Clone)]
 pub struct Config {
-    /// `host:port` of some nodes of the cluster; the others are learned from the directory. At least one.
+    /// `host:port` of at least one cluster node. The others are discovered from the cluster metadata.
     pub nodes: Vec<String>,
-    /// Files for mutual TLS. `None` is plain text, which requires an explicit setting of the operator.
+    /// Files for mutual TLS. `None` means plaintext, which the operator must enable explicitly.
     pub tls: Option<Tls>,
-    /// Limit of requests in flight, including waiting ones; further ones are refused as busy. Default 4,096.
+    /// Maximum number of in-flight requests, including queued ones. Further requests are rejected as busy. Default
+    /// 4,096.
     pub in_flight_max: usize,
-    /// Limit of the encoded octets of requests in flight; further ones are refused as busy. Default 64 MiB.
+    /// Maximum encoded size of all in-flight requests in bytes. Further requests are rejected as busy. Default 64 MiB.
     pub in_flight_bytes_max: usize,
 }
 
@@ -21,7 +22,7 @@ impl Default for Config {
     }
 }
 
-/// Fault in the settings of a client.
+/// An error in the client settings.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     /// A limit or list is invalid.
@@ -44,20 +45,22 @@ pub enum ConfigError {
 }
 
 impl Config {
-    /// Refuses settings that cannot work; reads the TLS files once.
+    /// Rejects invalid settings. Reads the TLS files once.
     ///
     /// # Errors
     /// [`ConfigError`].
     pub fn validate(&self) -> Result<(), ConfigError> {
         let refuse = |setting, why: &str| Err(ConfigError::Setting { setting, why: why.to_owned() });
         if self.nodes.is_empty() {
-            return refuse("nodes", "must name at least one node");
+            return refuse("nodes", "must list at least one node");
         }
         if self.in_flight_max == 0 || self.in_flight_max > 1 << 20 {
-            return refuse("in_flight_max", "must be between 1 and 1048576");
+            let actual = self.in_flight_max;
+            return refuse("in_flight_max", &format!("must be between 1 and 1048576, got {actual}"));
         }
         if self.in_flight_bytes_max < 1 << 20 || u32::try_from(self.in_flight_bytes_max).is_err() {
-            return refuse("in_flight_bytes_max", "must be between 1 MiB and 4 GiB");
+            let actual = self.in_flight_bytes_max;
+            return refuse("in_flight_bytes_max", &format!("must be between 1 MiB and 4 GiB, got {actual}"));
         }
         for address in &self.nodes {
             crate::endpoint(address, self.tls.as_ref())

@@ -1,6 +1,6 @@
-//! The edges of the cluster and their requests, in the form of `banyan ctl edges` and the console.
+//! The cluster's edges and their request statistics, as shown by `banyan ctl edges` and the console.
 //!
-//! An edge reports to every member that it takes deliveries from. The latest report counts.
+//! An edge reports to every member from which it receives deliveries. The latest report wins.
 
 use banyan_proto::v1::{self, ConnectedEdge, EdgeMinute, EdgeReport, RefusedDevice};
 use serde::Serialize;
@@ -10,37 +10,37 @@ use std::collections::BTreeMap;
 #[derive(Debug, Serialize)]
 #[allow(missing_docs)]
 pub struct Edge {
-    /// Name, new with each start.
+    /// The edge's name, which changes with every start.
     pub edge: String,
-    /// Number of members to which it is connected.
+    /// Number of members to which the edge is connected.
     pub members: usize,
     pub host: String,
     pub listen: String,
     pub release: String,
     pub up_ms: u64,
     pub connections: u64,
-    /// Requests of the last hour.
+    /// Request statistics for the last hour.
     pub minutes: Vec<Minute>,
     pub wake_failures: Vec<WakeFailure>,
-    /// What MQTT clients were refused, the latest first.
+    /// Rejected MQTT connections and messages, newest first.
     pub mqtt_refusals: Vec<MqttRefusal>,
 }
 
-/// A login or message of an MQTT client that was refused.
+/// A rejected connection attempt or message of an MQTT client.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[allow(missing_docs)]
 pub struct MqttRefusal {
-    /// The user name if the client may not log in.
+    /// The client's entity, or its user name if it failed to authenticate.
     pub entity: String,
     pub client_id: String,
-    /// Its address.
+    /// The client's address.
     pub source: String,
-    /// Empty if no message was refused.
+    /// Empty unless a message was rejected.
     pub topic: String,
     pub why: String,
-    /// How often it was refused.
+    /// Number of rejections.
     pub times: u64,
-    /// When it was last, in milliseconds since 1970.
+    /// Time of the last rejection, in milliseconds since the Unix epoch.
     pub at_ms: u64,
 }
 
@@ -51,38 +51,39 @@ impl From<v1::MqttRefusal> for MqttRefusal {
     }
 }
 
-/// Requests in one minute. The newest one may not have ended yet.
+/// Request statistics for one minute. The newest minute may be incomplete.
 #[derive(Clone, Copy, Debug, Serialize)]
 #[allow(missing_docs)]
 pub struct Minute {
-    /// When it began, in milliseconds since 1970.
+    /// Start of the minute, in milliseconds since the Unix epoch.
     pub at_ms: u64,
-    /// Time in which the requests were counted.
+    /// Length of the period in which the requests were counted.
     pub counted_ms: u32,
     pub requests: u64,
-    /// Of these, answered with 4xx.
+    /// Requests with a 4xx response.
     pub refused: u64,
-    /// Of these, answered with 5xx.
+    /// Requests with a 5xx response.
     pub failed: u64,
-    /// Time within which half of the answers came; `None` without answers.
+    /// Median latency; `None` if there were no responses.
     pub median_us: Option<u32>,
-    /// Time within which 99 of 100 answers came.
+    /// 99th-percentile latency.
     pub p99_us: Option<u32>,
 }
 
 /// The latest failure to wake a managed device.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct WakeFailure {
-    /// The id of its scl, or the first 64 characters of it.
+    /// The id of the device's scl, truncated to 64 characters.
     pub device: String,
-    /// When it was, in milliseconds since 1970.
+    /// Time of the failure, in milliseconds since the Unix epoch.
     pub at_ms: u64,
     /// The reason.
     pub why: String,
 }
 
 impl WakeFailure {
-    /// Edges report failures in the list of refused devices, without a source, and with `wake` in place of a manufacturer's number.
+    /// Extracts a wake failure from an entry in the list of rejected devices. Edges report such failures there without
+    /// a source address, and with `wake` as the OUI.
     pub fn read(listed: &RefusedDevice) -> Option<WakeFailure> {
         let is_failure = listed.oui == "wake" && listed.source == "0.0.0.0";
         is_failure.then(|| WakeFailure {
@@ -108,7 +109,7 @@ impl Edge {
     }
 }
 
-/// Combines the answers of the members. Sorted by host and listener.
+/// Combines the members' responses, sorted by host and listen address.
 pub fn combine(answers: impl IntoIterator<Item = ConnectedEdge>) -> Vec<Edge> {
     let mut edges: BTreeMap<String, (usize, EdgeReport)> = BTreeMap::new();
     for ConnectedEdge { edge, report } in answers {
@@ -140,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_latest_report_counts() {
+    fn the_latest_report_wins() {
         let report = |up_ms, requests| {
             let minute = EdgeMinute { at_ms: 60_000, counted_ms: 20_000, requests, ..EdgeMinute::default() };
             let host = "a".to_owned();

@@ -1,4 +1,4 @@
-//! Questions of an edge to the group that keeps keys and tokens (TS 102 690 clause 8).
+//! An edge's queries to the key group, which stores keys and tokens (TS 102 690 clause 8).
 
 pub use crate::renamed::keys::*;
 
@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
-/// A secret, wiped when it is dropped.
+/// A secret that is zeroized on drop.
 pub type Secret = Zeroizing<[u8; KEY_OCTETS]>;
 
 /// A key and its owner.
@@ -25,15 +25,15 @@ pub struct ResolvedKey {
     pub secret: Secret,
     /// Reference to the key.
     pub key: KeyRef,
-    /// The node that owns it.
+    /// The M2M node that owns the key.
     pub node: M2mNodeId,
-    /// sclId that the key's record allows.
+    /// The sclId that the key record allows.
     pub scl: Option<String>,
-    /// Time when it expires.
+    /// Expiration time.
     pub expires: Timestamp,
 }
 
-/// Status of a managed device in the keys' group.
+/// Status of a managed device in the key group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct DeviceStatus {
@@ -69,27 +69,27 @@ pub struct OpenedConnection {
     pub expires: Timestamp,
     /// The sclId of the node.
     pub scl: String,
-    /// securityEncryptedM2MKey, 40 octets.
+    /// securityEncryptedM2MKey, 40 bytes.
     pub wrapped_kmc: Vec<u8>,
     /// FQDN of the NSCL, for the PSK identity of later channels.
     pub nscl_fqdn: String,
 }
 
-/// Keys, nodes and tokens that were closed since the last question.
+/// Keys, nodes and tokens that were revoked since the last query.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Closures {
-    /// Number to pass as `after` in the next question.
+    /// Sequence number to pass as `after` in the next query.
     pub number: u64,
-    /// The closed keys, nodes and tokens.
+    /// The revoked keys, nodes and tokens.
     pub closed: Vec<Closure>,
-    /// True if earlier closures are missing: then every session and token must be checked again.
+    /// True if earlier revocations were missed, so that every session and token must be checked again.
     pub everything: bool,
 }
 
-/// A key, node or token that must not be used any more.
+/// A revoked key, node or token.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Closure {
-    /// Sessions made with this key.
+    /// All sessions established with this key.
     Key(KeyRef),
     /// All sessions of this node.
     Node(M2mNodeId),
@@ -102,7 +102,7 @@ pub enum Closure {
 pub struct Token {
     /// The requestingEntity.
     pub entity: String,
-    /// Time when it expires; `None` if never.
+    /// Expiration time; `None` if the token never expires.
     pub expires: Option<Timestamp>,
 }
 
@@ -126,8 +126,8 @@ impl Client {
         }
     }
 
-    /// Returns the keys that the managed device with this name may authenticate with, oldest first. There are several while
-    /// its password is being replaced. `source` is the device's address.
+    /// Returns the keys with which the named managed device may authenticate, oldest first. There are several during a
+    /// password rotation. `source` is the device's address.
     ///
     /// # Errors
     /// [`RequestError`].
@@ -178,7 +178,7 @@ impl Client {
         }
     }
 
-    /// Records the Kmr of a bootstrap by certificate; it is pending until a service connection uses it.
+    /// Records the Kmr of a certificate-based bootstrap. The key is pending until a service connection uses it.
     ///
     /// # Errors
     /// [`RequestError`].
@@ -207,7 +207,8 @@ impl Client {
         }
     }
 
-    /// Records the Kmc of a service connection. `kmr_index` is that of its Kmr; `None` if it was made by a certificate.
+    /// Records the Kmc of a service connection. `kmr_index` identifies the Kmr that authenticated the connection, and
+    /// is `None` if a certificate did.
     ///
     /// # Errors
     /// [`RequestError`].
@@ -238,7 +239,7 @@ impl Client {
         }
     }
 
-    /// Returns the closures after number `after`; waits for one for at most `hold`.
+    /// Returns the revocations after sequence number `after`, waiting up to `hold` for one.
     ///
     /// # Errors
     /// [`RequestError`].
@@ -260,7 +261,7 @@ impl Client {
         }
     }
 
-    /// Writes an event of an edge to the audit log; returns when it is recorded.
+    /// Writes an edge's event to the audit log, and returns once it is recorded.
     ///
     /// # Errors
     /// [`RequestError`].
@@ -291,7 +292,7 @@ impl Client {
         }
     }
 
-    /// Passes a question of an operator to the keys' group, which refuses it from an edge.
+    /// Forwards an operator's request to the key group, which rejects it if it comes from an edge.
     ///
     /// # Errors
     /// [`RequestError`].
@@ -363,26 +364,26 @@ fn closure(closed: v1::Closed) -> Result<Closure, ConversionError> {
 }
 
 fn unexpected_reply(answer: Option<keys_answer::Kind>) -> RequestError {
-    answer.as_ref().map_or(RequestError::Answer(ConversionError::Missing("answer")), unexpected_kind)
+    answer.as_ref().map_or(RequestError::Answer(ConversionError::Missing("response")), unexpected_kind)
 }
 
-/// Names only the kind of the answer, which may contain a secret.
+/// Returns an error that names only the response's kind, because the response may contain a secret.
 fn unexpected_kind(answer: &keys_answer::Kind) -> RequestError {
     let what = match answer {
         keys_answer::Kind::Resolved(_) => "resolved",
         keys_answer::Kind::Bootstrapped(_) => "bootstrapped",
         keys_answer::Kind::Opened(_) => "opened",
-        keys_answer::Kind::Closures(_) => "closures",
+        keys_answer::Kind::Closures(_) => "revocations",
         keys_answer::Kind::Token(_) => "token",
         keys_answer::Kind::DeviceKeys(_) => "device keys",
         keys_answer::Kind::DeviceStatus(_) => "device status",
         keys_answer::Kind::Imported(_) => "imported",
         keys_answer::Kind::Listed(_) => "listed",
         keys_answer::Kind::Rotated(_) => "rotated",
-        keys_answer::Kind::TokenMade(_) => "token made",
+        keys_answer::Kind::TokenMade(_) => "token created",
         keys_answer::Kind::TokensListed(_) => "tokens listed",
         keys_answer::Kind::TokenRevoked(_) => "token revoked",
-        keys_answer::Kind::Refused(_) => "refused",
+        keys_answer::Kind::Refused(_) => "rejected",
     };
-    RequestError::Answer(ConversionError::Unknown { what, value: "not asked for".to_owned() })
+    RequestError::Answer(ConversionError::Unknown { what, value: "does not match the request".to_owned() })
 }

@@ -1,8 +1,8 @@
-//! The SCLs whose addresses this client has learned, so that a request to one of them asks one shard instead of all.
+//! A cache of SCL addresses, so that a request to a known SCL queries one shard instead of all.
 //!
-//! Only the shard to ask is remembered: that of the scl, which answers with the present points of contact. Its answer
-//! is as good as that of all shards, because a link has priority over every point of contact, and no SCL can register a
-//! link above or below that of another (`banyan_model::route`).
+//! The cache records only which shard to query: the scl's shard, which returns the current points of contact. That
+//! response is as good as a query of all shards, because a link takes priority over every point of contact, and no SCL
+//! can register a link above or below another SCL's link (`banyan_model::route`).
 
 use banyan_model::{Path, announce::scl_path, entity::normal, route};
 use banyan_proto::v1::Routed;
@@ -10,12 +10,12 @@ use lru::LruCache;
 use parking_lot::Mutex;
 use std::num::NonZeroUsize;
 
-/// Maximum number of remembered SCLs. A further one evicts the least recently used.
-const KNOWN_MAX: NonZeroUsize = NonZeroUsize::new(16_384).expect("more than 0");
+/// Maximum number of cached SCLs. The least recently used entry is evicted first.
+const KNOWN_MAX: NonZeroUsize = NonZeroUsize::new(16_384).expect("the capacity is not zero");
 /// Maximum number of slashes in a link that can be registered.
 const SLASHES_MAX: usize = 18;
 
-/// The ids of SCLs, by their links.
+/// SCL ids, keyed by link.
 pub(crate) struct KnownScls {
     ids: Mutex<LruCache<String, String>>,
 }
@@ -38,7 +38,7 @@ impl KnownScls {
         ends.find_map(|end| ids.get(&uri[..end]).map(|id| scl_path(id)))
     }
 
-    /// Remembers the SCL to which a URI belongs because of its link.
+    /// Caches the SCL that owns a URI, if the URI matched the SCL's link.
     pub(crate) fn learn(&self, uri: &str, routed: &Routed) {
         let uri = normal(uri);
         let link = usize::try_from(routed.matched).ok().and_then(|matched| uri.get(..matched));
@@ -73,7 +73,7 @@ mod tests {
             // Another SCL may have the same point of contact.
             ("http://other.example/x", None),
             ("http://none.example/x", None),
-            // A path names the SCL itself.
+            // A path already contains the SCL id.
             ("/gw-2/applications", Some("gw-2")),
         ] {
             assert_eq!(known.find(uri), found.map(scl_path), "{uri}");

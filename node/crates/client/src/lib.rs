@@ -1,16 +1,20 @@
-//! Client of the cluster: finds the shard that owns a path and the node that leads it, and repeats the request until
-//! there is an answer or the deadline passes.
+//! The cluster client: finds the shard that owns a path and the shard's leader, and retries the request until it gets a
+//! response or the deadline passes.
 //!
-//! Use one [`Client`] for each process. It follows the directory's map on any node that answers, keeps one multiplexed
-//! stream to each node, learns leaders from the answers, and uses one [`RequestId`] for all attempts of a mutating
-//! request: a retry after a leader change, a broken stream or a busy node is never a second write.
+//! Use one [`Client`] per process. The client follows the cluster map on any responsive node, keeps one multiplexed
+//! stream to each node, and learns the leaders from responses. All attempts of a mutating request use the same
+//! [`RequestId`], so a retry after a leader change, a broken stream or a busy node never writes twice.
 //!
 //! [`observe`] returns new instances of containers as they arrive.
 //!
-//! Invariants: at most [`Config::in_flight_max`] requests and [`Config::in_flight_bytes_max`] octets are in flight, and
-//! further ones are refused at once; requests to one subtree leave capacity for the others; every call ends by its
-//! deadline; a write with an unknown result is reported as [`RequestError::OutcomeUnknown`], never as a failure after
-//! which a different request would be safe.
+//! Invariants:
+//!
+//! - At most [`Config::in_flight_max`] requests and [`Config::in_flight_bytes_max`] bytes are in flight. Further
+//!   requests are rejected immediately.
+//! - Requests to one subtree leave capacity for the others.
+//! - Every call returns by its deadline.
+//! - A write with an unknown result is reported as [`RequestError::OutcomeUnknown`], never as a failure after which a
+//!   new request would be safe.
 //!
 //! [`RequestId`]: banyan_model::RequestId
 

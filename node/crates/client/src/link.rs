@@ -1,7 +1,7 @@
-//! One multiplexed stream to one node: requests are collected in frames, answers are matched by their correlation.
+//! A multiplexed stream to one node. Requests are batched into frames, and responses are matched by correlation id.
 //!
-//! The stream is reopened with growing pauses as long as the link exists. When it breaks, all open requests are
-//! notified at once; their callers decide whether to retry.
+//! The stream reconnects with exponential backoff for as long as the link exists. When the stream breaks, all pending
+//! requests are notified immediately, and their callers decide whether to retry.
 
 use crate::{Tls, TransportError, connect, session::Ticket};
 use banyan_model::Trace;
@@ -23,9 +23,9 @@ use tokio::{
     time::Instant,
 };
 
-/// Size at which a frame is full, in octets.
+/// Size in bytes at which a frame is full.
 const FRAME_BYTES: usize = 1 << 20;
-/// Size of a submission without its request, in octets.
+/// Size in bytes of a submission without its request.
 const SUBMISSION_BYTES: usize = 64;
 /// Limit for messages from a node, far above a frame with one submission of the largest size.
 const MESSAGE_BYTES_MAX: usize = 64 << 20;
@@ -33,7 +33,7 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(1);
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// A stream to a node that is kept open until this is dropped.
+/// A stream to a node, kept open until the link is dropped.
 pub(crate) struct Link {
     pub(crate) address: String,
     current: Arc<RwLock<Option<Arc<Connection>>>>,
@@ -46,22 +46,22 @@ impl Drop for Link {
     }
 }
 
-/// A question that can be sent any number of times: copies share their octets.
+/// A request that can be sent any number of times. Clones share the encoded bytes.
 #[derive(Clone)]
 pub(crate) struct Question {
     pub(crate) shard: u64,
-    /// For a question to a whole shard: the last slot that the map assigns to it; otherwise 0.
+    /// For a query to a whole shard, the last slot that the map assigns to the shard; otherwise 0.
     pub(crate) last_slot: u64,
     pub(crate) deadline: Instant,
     pub(crate) ticket: Option<Ticket>,
-    /// The trace to which the question belongs.
+    /// The trace to which the request belongs.
     pub(crate) trace: Option<Trace>,
     pub(crate) what: submission::What,
     pub(crate) bytes: usize,
 }
 
 impl Link {
-    /// Starts the stream. Must be called in a tokio runtime. `queue_max` limits the questions that wait to be sent.
+    /// Starts the stream. Must be called within a tokio runtime. `queue_max` limits the requests that wait to be sent.
     pub(crate) fn new(address: String, tls: Option<Tls>, queue_max: usize) -> Link {
         let current = Arc::new(RwLock::new(None));
         let task = tokio::spawn(keep_open(address.clone(), tls, queue_max, current.clone())).abort_handle();
@@ -72,7 +72,7 @@ impl Link {
         self.current.read().is_some()
     }
 
-    /// Queues a question. `None` if there is no stream, or its queue is full.
+    /// Queues a request. Returns `None` if the stream is down or its queue is full.
     pub(crate) fn send(&self, question: Question) -> Option<AnswerFuture> {
         let connection = self.current.read().clone()?;
         connection.send(question)
@@ -94,12 +94,12 @@ impl Connection {
     }
 }
 
-/// Questions that wait for an answer on one stream.
+/// Requests that await a response on one stream.
 struct PendingAnswers(Mutex<Table>);
 
 struct Table {
     next: u64,
-    /// `None` once the stream has ended.
+    /// `None` once the stream has closed.
     senders: Option<HashMap<u64, oneshot::Sender<answer::What>>>,
 }
 
@@ -129,7 +129,7 @@ impl PendingAnswers {
     }
 }
 
-/// Future answer to a question; `None` if the stream ends first.
+/// Resolves to the response to a request, or to `None` if the stream closes first.
 pub(crate) struct AnswerFuture {
     pending: Arc<PendingAnswers>,
     correlation: u64,
@@ -152,13 +152,13 @@ impl Drop for AnswerFuture {
 
 #[derive(Debug, thiserror::Error)]
 enum LinkError {
-    #[error("not reachable")]
+    #[error("node is unreachable")]
     Transport(#[from] TransportError),
     #[error("{0}")]
     Status(String),
-    #[error("stream not opened in time")]
+    #[error("timed out opening the stream")]
     Timeout,
-    #[error("ended by the node")]
+    #[error("stream closed by the node")]
     Ended,
 }
 
@@ -179,17 +179,17 @@ async fn keep_open(
         let mut up = false;
         let Err(error) = serve(&address, tls.as_ref(), queue_max, &current, &mut up).await;
         if up {
-            tracing::warn!(node = address, error = &error as &dyn std::error::Error, "stream to node broken");
+            tracing::warn!(node = address, error = &error as &dyn std::error::Error, "lost the stream to a node");
             backoff.succeeded();
         } else {
-            tracing::debug!(node = address, error = &error as &dyn std::error::Error, "no stream to node");
+            tracing::debug!(node = address, error = &error as &dyn std::error::Error, "failed to open a stream to a node");
         }
         drop(error);
         tokio::time::sleep(backoff.failed(rand::random())).await;
     }
 }
 
-/// Opens the stream and reads it until it ends.
+/// Opens the stream and reads responses until it closes.
 async fn serve(
     address: &str,
     tls: Option<&Tls>,
@@ -207,12 +207,12 @@ async fn serve(
 
     let _guard = ConnectionGuard::new(current, Arc::new(Connection { queue, pending: pending.clone() }));
     *up = true;
-    tracing::debug!(node = address, "stream to node is open");
+    tracing::debug!(node = address, "opened a stream to a node");
     while let Some(frame) = answers.message().await? {
         for answer in frame.answers {
-            // This release does not know the kind of the answer, so the outcome is unknown.
+            // This release does not know the response type, so the outcome is unknown.
             let what =
-                answer.what.unwrap_or_else(|| answer::What::OutcomeUnknown("unknown answer".to_owned()));
+                answer.what.unwrap_or_else(|| answer::What::OutcomeUnknown("unknown response type".to_owned()));
             if let Some(sender) = pending.remove(answer.correlation) {
                 // The receiver may have been dropped just now.
                 let _ = sender.send(what);
@@ -222,7 +222,7 @@ async fn serve(
     Err(LinkError::Ended)
 }
 
-/// Keeps the connection available through the link, until this is dropped.
+/// Makes the connection available through the link until the guard is dropped.
 struct ConnectionGuard<'a> {
     current: &'a RwLock<Option<Arc<Connection>>>,
     pending: Arc<PendingAnswers>,
@@ -243,8 +243,8 @@ impl Drop for ConnectionGuard<'_> {
     }
 }
 
-/// Collects the queue into frames. The transport asks for the next one when it is ready, so frames grow while it is
-/// busy.
+/// Batches queued requests into frames. The transport polls for the next frame when it is ready, so frames grow while
+/// it is busy.
 fn frames(
     questions: mpsc::Receiver<(u64, Question)>,
     pending: Arc<PendingAnswers>,
@@ -252,12 +252,12 @@ fn frames(
     stream::unfold((questions, pending), |(mut questions, pending)| async move {
         loop {
             let mut next = Some(questions.recv().await?);
-            // Lets other tasks add their questions first, which reduces the number of frames to a third.
+            // Yielding lets other tasks queue their requests first, which reduces the number of frames to a third.
             tokio::task::yield_now().await;
             let mut submissions = Vec::new();
             let mut bytes = 0;
             while let Some((correlation, question)) = next {
-                // Skip questions that were given up while they waited in the queue.
+                // Skip requests that were abandoned while they waited in the queue.
                 if pending.contains(correlation) {
                     bytes += SUBMISSION_BYTES + question.bytes;
                     submissions.push(submission(correlation, question));

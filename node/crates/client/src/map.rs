@@ -1,4 +1,4 @@
-//! The cluster's map: members, shards and the names of the SCL. The client gets it from any node that answers.
+//! The cluster map: members, shards and the SCL's names. The client fetches it from any responsive node.
 
 use crate::{Tls, TransportError, connect};
 use banyan_model::{
@@ -14,31 +14,31 @@ use banyan_proto::{
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::sync::watch;
 
-/// State of the cluster according to the directory.
+/// The cluster's state according to the metadata group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Map {
-    /// The cluster's number.
+    /// The cluster id.
     pub cluster: u64,
     /// The shards, with their slots and replicas.
     pub shards: ShardMap,
-    /// The keys' group, which owns no slots. `None` if the cluster has none yet.
+    /// The key group, which owns no slots. `None` if the cluster has none yet.
     pub keys: Option<Shard>,
     /// All members.
     pub members: BTreeMap<NodeId, Member>,
     /// Names of the SCL.
     pub scl: Scl,
-    /// The features that the cluster uses.
+    /// The features that the cluster has enabled.
     pub features: Vec<v1::Feature>,
 }
 
 /// A member of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
-    /// `host:port` of its gRPC server.
+    /// `host:port` of the member's gRPC server.
     pub address: String,
-    /// Its failure zone.
+    /// The member's failure zone.
     pub zone: String,
-    /// Its release.
+    /// The member's release.
     pub version: String,
 }
 
@@ -71,15 +71,16 @@ impl TryFrom<&v1::DirectoryState> for Map {
     }
 }
 
-/// Time limit for the first map, after which another node is asked: a node without a cluster has none.
+/// Timeout for the first map, after which the client tries another node. A node that has not joined a cluster has no
+/// map.
 const FIRST_MAP_TIMEOUT: Duration = Duration::from_secs(2);
-/// Pause between two rounds over all known nodes.
+/// Delay between two rounds over all known nodes.
 const ROUND_PAUSE: Duration = Duration::from_millis(200);
 /// Maximum number of nodes whose failures are reported.
 const FAILURES_SHOWN: usize = 3;
 
-/// Follows the directory's changes on some node, forever. `publish` gets each newer map, `fail` the reasons after a round
-/// in which no node had one.
+/// Follows the cluster metadata on any node, forever. Calls `publish` with each newer map, and `fail` with the errors
+/// after each round over all nodes.
 pub(crate) async fn follow(
     seeds: Vec<String>,
     tls: Option<Tls>,
@@ -104,7 +105,7 @@ pub(crate) async fn follow(
                 tracing::debug!(
                     node = address,
                     error = &error as &dyn std::error::Error,
-                    "no directory here"
+                    "failed to follow the cluster map on a node"
                 );
             }
         }
@@ -113,7 +114,7 @@ pub(crate) async fn follow(
     }
 }
 
-/// Returns the reasons of some nodes, in the order of their addresses.
+/// Formats the errors of the first few nodes, sorted by address.
 fn summary(failures: BTreeMap<String, String>) -> String {
     let more = failures.len().saturating_sub(FAILURES_SHOWN);
     let first = failures.into_iter().take(FAILURES_SHOWN);
@@ -126,15 +127,15 @@ fn summary(failures: BTreeMap<String, String>) -> String {
 
 #[derive(Debug, thiserror::Error)]
 enum FollowError {
-    #[error("not reachable")]
+    #[error("node is unreachable")]
     Transport(#[from] TransportError),
-    #[error("ended by the node: {0}")]
+    #[error("stream closed by the node: {0}")]
     Status(String),
-    #[error("no map in time: not founded yet")]
+    #[error("timed out waiting for the cluster map; the cluster is not initialized yet")]
     NoMap,
-    #[error("unreadable map")]
+    #[error("failed to decode the cluster map")]
     Malformed(#[from] ConversionError),
-    #[error("belongs to cluster {theirs:016x}, not to {ours:016x}")]
+    #[error("node belongs to cluster {theirs:016x}, expected {ours:016x}")]
     OtherCluster { ours: u64, theirs: u64 },
 }
 
@@ -144,7 +145,7 @@ impl From<tonic::Status> for FollowError {
     }
 }
 
-/// Follows the directory of one node. `received`: what other nodes have sent before.
+/// Follows the cluster metadata on one node. `received` holds the state that other nodes have already sent.
 async fn follow_one(
     address: &str,
     tls: Option<&Tls>,
@@ -157,7 +158,7 @@ async fn follow_one(
     let request = v1::WatchRequest { after_epoch: received.epoch(), takes_changes: true };
     let opening = tokio::time::timeout(FIRST_MAP_TIMEOUT, async {
         let mut states = DirectoryClient::new(channel).watch(request).await?.into_inner();
-        // A client with a map does not need one at once.
+        // A client that already has a map need not wait for one.
         let first = if current().is_none() { states.message().await? } else { None };
         Ok::<_, tonic::Status>((states, first))
     });
@@ -196,7 +197,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn who_finds_no_node_knows_why() {
+    async fn a_client_that_reaches_no_node_reports_why() {
         // The port is free again, so the connection is refused.
         let port = std::net::TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr());
         let address = port.expect("the loopback has ports").to_string();

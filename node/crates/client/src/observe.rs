@@ -1,12 +1,14 @@
-//! New instances of containers, as they arrive.
+//! Watches: streams of new instances in containers.
 //!
-//! An [`Observer`] has a stream to the leader of each shard that may have such containers. When one breaks, it asks the next
-//! leader from the time up to which it had everything, and leaves out what it has returned already.
+//! An [`Observer`] has a stream to the leader of each shard that may hold a watched container. When a stream breaks,
+//! the watch resumes at the next leader from the time up to which it was complete, and skips the instances that it has
+//! already returned.
 //!
-//! When shards are split or merged, the streams of the affected slots end, and one stream for each new shard resumes
-//! every slot from the time that it had reached.
+//! When shards are split or merged, the streams of the affected slots close, and one stream per new shard resumes every
+//! slot from the time that the slot had reached.
 //!
-//! Nothing is lost while the containers keep their instances. After a change of leaders an instance may come twice.
+//! No instance is lost as long as the containers keep their instances. After a leader change, an instance may be
+//! returned twice.
 
 mod part;
 mod progress;
@@ -28,23 +30,23 @@ use tokio::{sync::oneshot, time::Instant};
 
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// The instances that an observer returns.
+/// Selects the instances that a watch returns.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Observation {
-    /// The containers at or below this path; they need not exist yet. sclBase stands for all of the SCL.
+    /// Selects the containers at or below this path, which need not exist yet. sclBase selects the whole SCL.
     pub scope: Path,
     /// Only instances that this entity may read are returned.
     pub entity: Entity,
-    /// Begins after what an earlier observer of the same scope had; `None`: with the next instance.
+    /// Resumes from the position of an earlier watch with the same scope. `None` starts with the next instance.
     pub since: Option<Position>,
 }
 
-/// The time up to which an observer has returned everything, for each range of slots.
+/// For each slot range, the time up to which a watch has returned all instances.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Position {
-    /// By the last slot of the range.
+    /// Keyed by the last slot of the range.
     times: BTreeMap<Slot, Timestamp>,
-    /// Without a time: the position before so many instances that a container has already.
+    /// If there is no time, the number of a container's existing instances to return first.
     newest: u64,
 }
 
@@ -79,35 +81,35 @@ impl SlotRange {
 pub struct Arrival {
     pub container: Path,
     pub instance: MeasuredInstance,
-    /// True if later subscribers of MQTT get it as long as it is the newest one of its container.
+    /// True if later MQTT subscribers receive the instance for as long as it is the newest in its container.
     pub is_retained: bool,
-    /// True if it is also older than the observer.
+    /// True if the instance is retained and predates the watch.
     pub is_past: bool,
 }
 
-/// Something that an observer has learned.
+/// An event of a watch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum News {
     /// A new instance.
     Arrival(Arrival),
-    /// Only the [position](Observer::position) has moved on.
+    /// Only the [position](Observer::position) has advanced.
     Position,
-    /// There is no container at the observed path, or none that the entity may read. The observer goes on, because that may
-    /// change.
+    /// There is no container at the watched path, or none that the entity may read. The watch continues, because that
+    /// may change.
     Unreadable,
 }
 
-/// Returns new instances of containers.
+/// A watch, which returns new instances of containers.
 pub struct Observer {
     client: Client,
     parts: SelectAll<BoxStream<'static, (SlotRange, PartEvent)>>,
     /// The slots of each running part. Dropping the sender makes the part detach.
     running: Vec<(SlotRange, Option<oneshot::Sender<()>>)>,
-    /// Parts that have ended because the shard map changed. Each slot is either here or in `running`.
+    /// Parts that stopped because the shard map changed. Each slot is either here or in `running`.
     detached: Vec<(SlotRange, Progress)>,
-    /// Parts that have no stream yet.
+    /// Number of parts that have no stream yet.
     opening: usize,
-    /// Parts that have not returned all older instances that are retained.
+    /// Number of parts that have not yet returned all retained instances that predate the watch.
     owing_retained: usize,
     with_retained: bool,
     position: Position,
@@ -115,23 +117,23 @@ pub struct Observer {
     observation: Arc<Observation>,
 }
 
-/// Items of an observer, in the order in which they came.
+/// An entry in a watch's queue, which preserves the arrival order.
 enum Item {
     Arrival(Box<Arrival>),
     Unreadable,
     /// All instances of these slots that were created before the time have been returned.
     CompleteBefore(SlotRange, Timestamp),
-    /// A part has returned all older instances that are retained.
+    /// A part has returned all retained instances that predate the watch.
     RetainedComplete,
 }
 
 impl Position {
-    /// Returns the position of an observer of one container, or of one subtree.
+    /// Returns the position for a watch on a single container or subtree.
     pub fn at(time: Timestamp) -> Position {
         Position { times: BTreeMap::from([(Slot(u64::MAX), time)]), newest: 0 }
     }
 
-    /// Returns the position before the last instances that a container has already.
+    /// Returns the position before a container's last `count` existing instances.
     pub fn before_last(count: u64) -> Position {
         Position { times: BTreeMap::new(), newest: count }
     }
@@ -141,7 +143,7 @@ impl Position {
         Position { times: times.into_iter().collect(), newest: 0 }
     }
 
-    /// Returns the time for each range of slots, by the last slot.
+    /// Returns the time for each slot range, keyed by the range's last slot.
     pub fn times(&self) -> impl Iterator<Item = (Slot, Timestamp)> {
         self.times.iter().map(|(last, time)| (*last, *time))
     }
@@ -159,7 +161,8 @@ impl Position {
         })
     }
 
-    /// Moves slots forward to this time. Those that are ahead of it stay there, or they would get older instances.
+    /// Advances slots to this time. Slots that are already ahead keep their time, or they would receive old instances
+    /// again.
     fn advance(&mut self, range: SlotRange, time: Timestamp) {
         let ahead = self.ranges().filter(|(_, own)| *own > time);
         let ahead: Vec<_> =
@@ -183,10 +186,10 @@ impl Position {
 }
 
 impl Client {
-    /// Observes containers. Returns once each instance that is stored from now on will be returned.
+    /// Starts a watch on containers. Every instance that is stored after this call returns will be delivered.
     ///
     /// # Errors
-    /// [`RequestError`]; [`RequestError::Busy`] without waiting if a node has reached its limit of observers.
+    /// [`RequestError`]; an immediate [`RequestError::Busy`] if a node has reached its watch limit.
     pub async fn observe(
         &self,
         observation: Observation,
@@ -195,7 +198,7 @@ impl Client {
         self.begin(observation, false, deadline).await
     }
 
-    /// Observes containers, and first returns the newest instance of each if that is retained.
+    /// Starts a watch on containers that first returns each container's newest instance, if that instance is retained.
     ///
     /// # Errors
     /// [`RequestError`].
@@ -241,10 +244,10 @@ impl Client {
 }
 
 impl Observer {
-    /// Waits for the next instance, while the cluster has no leader, too. If the future is dropped, nothing is lost.
+    /// Waits for the next instance, even while the cluster has no leader. This method is cancel-safe.
     ///
     /// # Errors
-    /// [`RequestError`]: the observer has ended.
+    /// [`RequestError`] if the watch has failed permanently.
     pub async fn next(&mut self) -> Result<Arrival, RequestError> {
         loop {
             if let News::Arrival(arrival) = self.next_news().await? {
@@ -253,10 +256,10 @@ impl Observer {
         }
     }
 
-    /// Waits for the next thing that the observer learns; see [`Observer::next`].
+    /// Waits for the next event; see [`Observer::next`].
     ///
     /// # Errors
-    /// [`RequestError`]: the observer has ended.
+    /// [`RequestError`] if the watch has failed permanently.
     pub async fn next_news(&mut self) -> Result<News, RequestError> {
         loop {
             match self.returned.pop_front() {
@@ -272,10 +275,11 @@ impl Observer {
         }
     }
 
-    /// Waits for the next of the older instances that are retained; `None`: all have been returned. Newer ones are left out.
+    /// Waits for the next retained instance that predates the watch, and skips newer instances. Returns `None` once all
+    /// have been returned.
     ///
     /// # Errors
-    /// [`RequestError`]: the observer has ended.
+    /// [`RequestError`] if the watch has failed permanently.
     pub async fn next_retained(&mut self) -> Result<Option<Arrival>, RequestError> {
         while self.owing_retained > 0 {
             match self.returned.pop_front() {
@@ -287,7 +291,7 @@ impl Observer {
         Ok(None)
     }
 
-    /// Records what comes between the instances.
+    /// Applies the progress information in an item that is not returned to the caller.
     fn pass(&mut self, item: Item) {
         match item {
             Item::Arrival(_) | Item::Unreadable => {}
@@ -296,8 +300,8 @@ impl Observer {
         }
     }
 
-    /// Returns the position after the last returned instance. Another observer that begins there may return some of the last
-    /// ones again.
+    /// Returns the position after the last returned instance. A watch that resumes there may return some of the last
+    /// instances again.
     pub fn position(&mut self) -> &Position {
         while let Some(other) = self.returned.pop_front_if(|next| !matches!(next, Item::Arrival(_))) {
             self.pass(other);
@@ -312,7 +316,8 @@ impl Observer {
         match event {
             PartEvent::Open(begins_at) => {
                 self.opening -= 1;
-                // Not queued behind the instances of other parts: the position of an open observer covers every slot.
+                // Not queued behind the instances of other parts, because the position of an open watch must cover
+                // every slot.
                 if let Some(time) = begins_at {
                     self.position.set(range, time);
                 }
@@ -353,7 +358,7 @@ impl Observer {
     }
 
     /// Opens a part for each shard that now owns slots of detached parts. A merged shard also owns slots of parts that
-    /// are still running; these are told to detach first, and the last of them calls this again.
+    /// are still running. Those parts are detached first, and the last one triggers this method again.
     fn resume_detached(&mut self) {
         let mut shards = self.shards();
         shards.retain(|(range, _)| self.detached.iter().any(|(slots, _)| slots.overlaps(*range)));
@@ -372,12 +377,12 @@ impl Observer {
             let former = detached.iter().map(|(_, progress)| progress);
             self.add_part(range, target, Progress::within(range, former), true);
         }
-        // The new parts owe these retained instances now.
+        // The new parts are now responsible for these retained instances.
         let owing = detached.iter().filter(|(_, progress)| progress.owes_retained());
         self.returned.extend(owing.map(|_| Item::RetainedComplete));
     }
 
-    /// Returns the shards that may have observed containers, according to the current map.
+    /// Returns the shards that may hold watched containers, according to the current map.
     fn shards(&self) -> Vec<(SlotRange, QuestionTarget)> {
         let scope = &self.observation.scope;
         if !scope.holds_subtrees() {

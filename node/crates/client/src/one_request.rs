@@ -1,6 +1,7 @@
-//! Makes the repetitions of a message one request, although they arrive at different edges.
+//! Deduplicates the retransmissions of a message, even if they arrive at different edges.
 //!
-//! The ids and the new names of the writes that such a message causes follow from its number, not from this process.
+//! The request ids and generated names of the writes that such a message causes are derived from the message's number,
+//! not from this process.
 
 use banyan_model::{RequestId, RequestPrimitive};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -9,12 +10,13 @@ tokio::task_local! {
     static NUMBER: Option<u64>;
 }
 
-/// Runs the work for a message. Every repetition of it has the same number; `None`: there are none.
+/// Runs `work` on behalf of a message. All retransmissions of the message have the same `number`; `None` means that the
+/// message is never retransmitted.
 pub fn as_one_request<F: Future>(number: Option<u64>, work: F) -> impl Future<Output = F::Output> {
     NUMBER.scope(number, work)
 }
 
-/// Returns the number for the name of a new resource: a random one, or that of the message.
+/// Returns the number for a new resource's name: the current message's number, or else a random one.
 pub fn number_for_name() -> u64 {
     number().unwrap_or_else(rand::random)
 }

@@ -1,6 +1,6 @@
-//! Operator's questions to individual members.
+//! Operator RPCs to individual members.
 //!
-//! Each question opens a connection of its own and closes it afterwards, because such questions are rare.
+//! Each RPC opens its own connection and closes it afterward, because these RPCs are rare.
 
 use crate::{
     Client,
@@ -15,16 +15,16 @@ use std::time::Duration;
 use tokio::time::timeout;
 use tonic::{Response, Status, transport::Channel};
 
-/// Largest answer to an operator: the state of a node with a hundred thousand shards has some megabytes.
+/// Maximum response size of an operator RPC. The status of a node with 100,000 shards takes several megabytes.
 const ANSWER_BYTES_MAX: usize = 256 << 20;
 
-/// Returns the client for an operator's questions to a node.
+/// Returns the client for operator RPCs to a node.
 pub fn admin(channel: Channel) -> AdminClient<Channel> {
     AdminClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX)
 }
 
 impl Client {
-    /// Asks all members at once. The result is `None` for a member that does not answer or refuses.
+    /// Queries all members concurrently. The result is `None` for a member that does not respond or rejects the query.
     pub async fn ask_members<T, A>(
         &self,
         within: Duration,
@@ -36,7 +36,7 @@ impl Client {
         self.ask_all(within, |channel| question(admin(channel))).await
     }
 
-    /// Returns the edges that take deliveries from members that answer.
+    /// Returns the edges that receive deliveries from the responding members.
     pub async fn edges(&self, within: Duration) -> Vec<Edge> {
         let list = |channel| async move { ConnectedEdgesClient::new(channel).list(EdgesQuestion {}).await };
         let answers = self.ask_all(within, list).await;
@@ -54,7 +54,7 @@ impl Client {
         questions.collect::<FuturesUnordered<_>>().collect().await
     }
 
-    /// Asks one member after the other until one answers or refuses. `None` if no member does.
+    /// Queries the members in turn until one responds or rejects the query. Returns `None` if no member does.
     pub async fn ask_any_member<T, A>(
         &self,
         within: Duration,
@@ -88,9 +88,9 @@ impl Client {
             question(channel).await.map(Response::into_inner)
         };
         let answer = timeout(within, exchange).await;
-        let answer = answer.unwrap_or_else(|_| Err(Status::unavailable("no answer in time")));
+        let answer = answer.unwrap_or_else(|_| Err(Status::unavailable("timed out waiting for a response")));
         answer.inspect_err(
-            |status| tracing::debug!(node = %member, %status, "a member does not answer an operator"),
+            |status| tracing::debug!(node = %member, %status, "operator request to a member failed"),
         )
     }
 

@@ -1,4 +1,5 @@
-//! Handles one request: asks the node that should lead, learns from its answer, and repeats that until the deadline.
+//! The retry loop of one request: sends it to the presumed leader, learns from the response, and retries until the
+//! deadline.
 
 use crate::{
     RequestError,
@@ -14,19 +15,20 @@ use futures_util::{StreamExt, stream::FuturesUnordered};
 use std::{ops::ControlFlow, time::Duration};
 use tokio::time::Instant;
 
-/// Time after which a silent node may be frozen or cut off, so that another replica is asked for the leader.
+/// Time after which an unresponsive node may be frozen or partitioned, so that another replica is queried for the
+/// leader.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(1);
-/// Pause before the next attempt while there is no leader.
+/// Delay before the next attempt while there is no leader.
 const PAUSE: Duration = Duration::from_millis(30);
-/// Number of redirections that are followed without a pause; two nodes that name each other must not cause a tight
+/// Number of redirects that are followed without a delay. Two nodes that redirect to each other must not cause a tight
 /// loop.
 const REDIRECTIONS: u32 = 3;
-/// Time for which a request to a busy node is repeated.
+/// Maximum time for which a request to a busy node is retried.
 const BUSY_MAX: Duration = Duration::from_secs(1);
-/// Retry-After of a shard whose leader is overloaded. It is longer than the time for which [`Client`](crate::Client)
-/// retries at a busy node, so the client passes that refusal on at once.
+/// Retry-After value for a shard whose leader is overloaded. It exceeds the time for which [`Client`](crate::Client)
+/// retries at a busy node, so the client returns that rejection immediately.
 pub const OVERLOADED_RETRY_AFTER: Duration = Duration::from_secs(2);
-/// Asks until there is an answer or the question's deadline is near.
+/// Sends a request, and retries until there is a response or the deadline is near.
 pub(crate) async fn ask(
     shared: &ClientState,
     target: QuestionTarget,
@@ -55,7 +57,7 @@ pub(crate) async fn ask(
     loop {
         let now = Instant::now();
         if now >= give_up {
-            return Err(state.verdict("no answer in time"));
+            return Err(state.verdict("timed out waiting for a response"));
         }
         if state.is_outdated() {
             return Err(state.verdict("the shard was split"));
@@ -92,32 +94,32 @@ struct RequestAttempts<'a> {
     question: Question,
     patience: Duration,
     started: Instant,
-    /// Time at which to ask the next node, unless something happens before.
+    /// Time of the next attempt, unless a response arrives first.
     next: Instant,
-    /// Nodes that were asked and have not answered.
+    /// Nodes that have received the request and have not responded.
     unanswered: Vec<NodeId>,
-    /// Node that could not help just now.
+    /// The node that failed the last attempt.
     avoided: Option<NodeId>,
     /// Position among the replicas for the next attempt.
     turn: usize,
     redirections: u32,
-    /// Another replica said that the node which does not answer still leads.
+    /// True if another replica reported that the unresponsive node is still the leader.
     is_leader_silent: bool,
-    /// True if a node may have carried out the request without an answer.
+    /// True if a node may have executed the request without responding.
     may_be_done: bool,
     leaderless_since: Option<Instant>,
-    /// Time since the node is busy, and its last Retry-After.
+    /// When the node first reported that it is busy, and its latest Retry-After.
     busy: Option<(Instant, Duration)>,
 }
 
 impl RequestAttempts<'_> {
-    /// Returns true if the question was for a whole shard, and a part of it now belongs to another.
+    /// Returns true if the request targets a whole shard whose slot range has changed since.
     fn is_outdated(&self) -> bool {
         let is_split = |map: &Map| self.target.shard(map).is_none();
         matches!(self.target, QuestionTarget::Shard(_)) && self.shared.map().is_some_and(|map| is_split(&map))
     }
 
-    /// Sends the question to the next node, if there is one.
+    /// Sends the request to the next node, if there is one.
     fn send(&mut self) -> Option<(NodeId, AnswerFuture)> {
         let now = Instant::now();
         let attempt = self.choose().and_then(|(node, shard)| {
@@ -141,7 +143,7 @@ impl RequestAttempts<'_> {
         attempt
     }
 
-    /// Returns the known leader, otherwise the replicas in turn; never a node that has not answered yet.
+    /// Returns the known leader, or else the replicas round-robin. Skips nodes whose response is still pending.
     fn choose(&mut self) -> Option<(NodeId, ShardId)> {
         let map = self.shared.map()?;
         let shard = self.target.shard(&map)?;
@@ -162,7 +164,7 @@ impl RequestAttempts<'_> {
         Some((node, shard.id))
     }
 
-    /// Decides how to continue after an answer or a broken stream.
+    /// Decides how to continue after a response or a broken stream.
     fn learn(
         &mut self,
         node: NodeId,
@@ -209,7 +211,7 @@ impl RequestAttempts<'_> {
                 self.next = now + retry_after + jitter(retry_after);
             }
             Some(answer::What::OutcomeUnknown(why)) => {
-                tracing::debug!(%node, shard = shard.0, why, "outcome unknown, asking again");
+                tracing::debug!(%node, shard = shard.0, why, "outcome unknown, retrying the request");
                 self.outcome_unknown(now, node, shard);
             }
             None => self.outcome_unknown(now, node, shard),
@@ -217,12 +219,12 @@ impl RequestAttempts<'_> {
         ControlFlow::Continue(())
     }
 
-    /// Handles the answer of a node that is not the leader and did nothing.
+    /// Handles the response of a node that is not the leader and did not execute the request.
     fn redirected(&mut self, now: Instant, node: NodeId, shard: ShardId, hint: &v1::NotLeader) {
         let leader = (hint.leader != 0).then_some(NodeId(hint.leader));
         match leader {
-            // The node that we wait for still leads, as far as this one knows. It may be slow, or frozen and about to lose
-            // the leadership.
+            // As far as this replica knows, the node that we are waiting for is still the leader. That leader may be
+            // slow, or frozen and about to lose its leadership.
             Some(leader) if self.unanswered.contains(&leader) => {
                 self.is_leader_silent = true;
                 self.next = now + jitter(2 * LEADER_CHECK);
@@ -245,7 +247,7 @@ impl RequestAttempts<'_> {
         }
     }
 
-    /// Handles a node that may have carried out the request: only the same id may be sent again.
+    /// Handles a node that may have executed the request. Retries must use the same request id.
     fn outcome_unknown(&mut self, now: Instant, node: NodeId, shard: ShardId) {
         self.may_be_done = true;
         self.shared.remove_leader(shard, node);
@@ -253,7 +255,7 @@ impl RequestAttempts<'_> {
         self.next = now + jitter(PAUSE);
     }
 
-    /// Returns the reason why there is no answer.
+    /// Returns the error for a request that got no response.
     fn verdict(&self, why: &'static str) -> RequestError {
         let is_mutating = self.question.ticket.is_some();
         if is_mutating && (self.may_be_done || !self.unanswered.is_empty()) {
@@ -266,7 +268,7 @@ impl RequestAttempts<'_> {
     }
 }
 
-/// Returns a random pause between half and all of it, so that clients that failed together do not retry together.
+/// Returns a random delay between 50% and 100% of `pause`, so that clients that failed together do not retry together.
 fn jitter(pause: Duration) -> Duration {
     pause.mul_f64(rand::random_range(0.5..1.0))
 }

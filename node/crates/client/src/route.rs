@@ -2,10 +2,10 @@
 
 use banyan_model::{Body, RequestPrimitive, Value, path::SubtreeRoot};
 
-/// Returns the subtree whose shard decides about a request.
+/// Returns the subtree whose shard handles a request.
 ///
-/// If a CREATE in one of sclBase's collections does not name the child, the name is chosen here, before the request
-/// gets its id: so every retry creates the same child in the same shard.
+/// If a CREATE in one of sclBase's collections does not name the child, the name is generated here, before the request
+/// gets its id. Every retry then creates the same child in the same shard.
 pub(crate) fn subtree(request: &mut RequestPrimitive) -> SubtreeRoot {
     if let Some(subtree) = request.subtree() {
         return subtree;

@@ -1,8 +1,8 @@
-//! Request ids: a random session for each shard, consecutive sequences in it, and the lowest one that is still
-//! unanswered.
+//! Request ids: a random session per shard, consecutive sequence numbers within it, and a watermark, which is the
+//! lowest pending sequence number.
 //!
-//! The shard keeps the reply to a sequence until it learns that the client has it. Separate sessions keep that table
-//! short: a shard without a majority delays only its own watermark.
+//! A shard keeps each reply until it learns that the client has received it. Separate sessions keep the reply table
+//! small: a shard without a quorum delays only its own watermark.
 
 use banyan_model::placement::ShardId;
 use parking_lot::Mutex;
@@ -17,7 +17,7 @@ pub(crate) struct Sessions {
 }
 
 impl Sessions {
-    /// Returns an id for a new request to this shard; it counts as unanswered until the ticket is dropped.
+    /// Returns an id for a new request to this shard. The request is pending until the ticket is dropped.
     pub(crate) fn ticket(&self, shard: ShardId) -> Ticket {
         let session = self.by_shard.lock().entry(shard).or_default().clone();
         let sequence = session.open.lock().start();
@@ -26,7 +26,7 @@ impl Sessions {
 }
 
 struct Session {
-    /// Never 0, which stands for a leader's own commands.
+    /// Never 0, which is reserved for a leader's own commands.
     id: u64,
     open: Mutex<OpenSequences>,
 }
@@ -37,7 +37,7 @@ impl Default for Session {
     }
 }
 
-/// Unanswered sequences: `answered[i]` is about sequence `below + i`, and the first one is unanswered.
+/// Pending sequence numbers: `answered[i]` refers to sequence `below + i`, and the first entry is always pending.
 #[derive(Default)]
 struct OpenSequences {
     below: u64,
@@ -46,7 +46,7 @@ struct OpenSequences {
 
 impl OpenSequences {
     fn start(&mut self) -> u64 {
-        // Sequences count from 1.
+        // Sequence numbers start at 1.
         self.below = self.below.max(1);
         self.answered.push_back(false);
         self.below + self.answered.len() as u64 - 1
@@ -62,12 +62,12 @@ impl OpenSequences {
     }
 }
 
-/// Id of a request.
+/// A request id.
 #[derive(Clone)]
 pub(crate) enum Ticket {
-    /// Assigned by this process. The request counts as unanswered while a clone exists.
+    /// Assigned by this process. The request is pending while a clone exists.
     Own(Arc<SequenceGuard>),
-    /// Assigned by the issuer, who uses it again to repeat the request.
+    /// Assigned by the issuer, which reuses the id to retry the request.
     Given(banyan_model::RequestId),
 }
 
@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn watermark_is_the_lowest_unanswered_sequence() {
+    fn watermark_is_the_lowest_pending_sequence() {
         let sessions = Sessions::default();
         let [first, second, third] = [(); 3].map(|()| sessions.ticket(ShardId(1)));
         let below = |ticket: &Ticket| (ticket.id().sequence, ticket.id().acked_below);
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn shards_have_sessions_of_their_own() {
+    fn each_shard_has_its_own_session() {
         let sessions = Sessions::default();
         let one = sessions.ticket(ShardId(1));
         let other = sessions.ticket(ShardId(2));

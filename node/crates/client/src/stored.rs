@@ -1,4 +1,4 @@
-//! Requests stored for other SCLs, in the form of `banyan ctl saf` and the console.
+//! Store-and-forward requests for other SCLs, as shown by `banyan ctl saf` and the console.
 
 use banyan_model::Timestamp;
 use banyan_proto::v1::StoredRequests;
@@ -14,7 +14,7 @@ pub struct Line<'a> {
     pub category: u32,
     pub requests: u64,
     pub octets: u64,
-    /// Time when the oldest was stored.
+    /// Time when the oldest request was stored.
     pub oldest: String,
     /// Earliest delivery deadline.
     pub due: String,

@@ -1,4 +1,4 @@
-//! The group to whose leader a request goes.
+//! The Raft group whose leader receives a request.
 
 use crate::map::Map;
 use banyan_model::{
@@ -6,19 +6,19 @@ use banyan_model::{
     placement::{Extent, Shard},
 };
 
-/// Place where a question is answered.
+/// The destination of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum QuestionTarget {
     /// The leader of the shard that owns this slot.
     Slot(Slot),
     /// The leader of this shard, provided that it still has these slots.
     Shard(Extent),
-    /// The leader of the keys' group.
+    /// The leader of the key group.
     Keys,
 }
 
 impl QuestionTarget {
-    /// Returns the last slot for a question to a whole shard; 0 for other questions.
+    /// Returns the last slot for a query to a whole shard, and 0 for other requests.
     pub(crate) fn last_slot(self) -> u64 {
         match self {
             QuestionTarget::Shard(extent) => extent.last.0,

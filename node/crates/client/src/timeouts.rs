@@ -3,17 +3,17 @@
 use std::{future::Future, time::Duration};
 use tokio::time::Instant;
 
-/// While a node's responses are overdue, one of the requests that wait for it asks another replica this often
-/// whether somebody else leads by now.
+/// Interval at which one of the requests that wait for an unresponsive node checks with another replica whether the
+/// leader has changed.
 pub(crate) const LEADER_CHECK: Duration = Duration::from_millis(50);
 
-/// Time after which the search for a leader is given up; a failover takes less than two seconds.
+/// Timeout for finding a leader. A failover takes less than two seconds.
 pub(crate) const LEADERLESS_MAX: Duration = Duration::from_secs(4);
 
 /// Retry-After when there was no leader.
 pub(crate) const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// Returns the time to stop, slightly before the deadline, by which the issuer wants an answer.
+/// Returns the time at which to give up, slightly before the issuer's deadline.
 pub(crate) fn give_up(deadline: Instant) -> Instant {
     let time_left = deadline.saturating_duration_since(Instant::now());
     deadline - (time_left / 20).min(Duration::from_millis(200))

@@ -1,7 +1,8 @@
-//! Channels to nodes, plain or by mutual TLS.
+//! gRPC channels to nodes, in plaintext or over mutual TLS.
 //!
-//! A certificate names a role, not a host: a node's is for [`NODE_NAME`], an edge's for [`EDGE_NAME`], both from the
-//! cluster's own CA. So an address can change without a new certificate, and a client knows that a node answered.
+//! A certificate identifies a role, not a host: nodes use [`NODE_NAME`] and edges use [`EDGE_NAME`], both issued by the
+//! cluster's own CA. An address can therefore change without a new certificate, and a client still knows that its peer
+//! is a node.
 
 pub use banyan_program::tls_files::TlsFiles as Tls;
 
@@ -23,10 +24,10 @@ const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 #[derive(Debug, thiserror::Error)]
 pub enum TransportError {
     /// The address is not `host:port`.
-    #[error("not an address: {0:?}")]
+    #[error("{0:?} is not a valid host:port address")]
     Address(String),
     /// A TLS file cannot be read.
-    #[error("cannot read {path}")]
+    #[error("failed to read {path}")]
     File {
         /// The file.
         path: PathBuf,
@@ -73,7 +74,7 @@ pub fn endpoint(address: &str, tls: Option<&Tls>) -> Result<Endpoint, TransportE
     })
 }
 
-/// Connects to the node at `host:port`: TCP, TLS and HTTP/2 are up when it returns.
+/// Connects to the node at `host:port`, and returns once TCP, TLS and HTTP/2 are established.
 ///
 /// # Errors
 /// [`TransportError`].

@@ -1,4 +1,4 @@
-//! Questions to every shard: SCLs, and routes to them.
+//! Queries that fan out to all shards: SCLs and the routes to them.
 
 use super::{Client, unexpected};
 use crate::{RequestError, target::QuestionTarget, timeouts};
@@ -19,11 +19,11 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use std::collections::BTreeSet;
 use tokio::time::Instant;
 
-/// Maximum number of nodes or shards that one request asks at the same time.
+/// Maximum number of nodes or shards that one request queries concurrently.
 const OF_ALL_AT_ONCE: usize = 256;
 
 impl Client {
-    /// Asks all shards, and repeats that if a shard was split meanwhile, since a part of its content would be missing.
+    /// Queries all shards. Retries if a shard was split in the meantime, because the result would be incomplete.
     ///
     /// # Errors
     /// The errors of `ask`.
@@ -41,7 +41,7 @@ impl Client {
         }
     }
 
-    /// Returns the answers of all shards to a question other than a discovery.
+    /// Returns the responses of all shards to a query other than a discovery.
     async fn ask_all_shards(
         &self,
         question: &Kind,
@@ -53,9 +53,11 @@ impl Client {
         Ok(self.of_all(ask).await?.into_iter().map(|(_, answer)| answer).collect())
     }
 
-    /// Returns the route to a resource of another SCL. `uri` is absolute and without a query, or a path that begins
-    /// with the id of an SCL. The shard of a known SCL is asked first, then those of the SCLs whose `link` the URI begins with.
-    /// If it belongs to none of them, every shard is asked, and the scl that matches best is used. `None` if no SCL matches.
+    /// Returns the route to a resource of another SCL, or `None` if no SCL matches. `uri` is either absolute and
+    /// without a query, or a path that starts with an SCL id.
+    ///
+    /// The shard of a cached SCL is queried first, then the shards of the SCLs whose `link` is a prefix of the URI. If
+    /// the URI belongs to none of those SCLs, all shards are queried and the best-matching scl is used.
     ///
     /// # Errors
     /// [`RequestError`].
@@ -68,7 +70,7 @@ impl Client {
             }
         }
         let mut best: Option<v1::Routed> = None;
-        // A path names the SCL itself.
+        // A path already contains the SCL id.
         let entries = if route::id(uri).is_some() { None } else { self.links(uri, deadline).await? };
         for entry in entries.unwrap_or_default() {
             if let Some(routed) = self.route_by(&scl_path(&entry.id), uri, deadline).await?
@@ -87,7 +89,7 @@ impl Client {
         Ok(routed)
     }
 
-    /// Returns the route by the `link` of an SCL, if the URI belongs to it.
+    /// Returns the route through an SCL's `link`, if the URI belongs to that SCL.
     async fn route_by(
         &self,
         scl: &Path,
@@ -103,7 +105,7 @@ impl Client {
         }
     }
 
-    /// Enters an SCL into the index of links, if the cluster has one.
+    /// Adds an SCL to the link index, if the cluster has one.
     ///
     /// # Errors
     /// [`RequestError`].
@@ -115,8 +117,8 @@ impl Client {
         }
     }
 
-    /// Returns the SCLs that were entered with a `link` at, above or below this URI; some may have left. `None`: there may be
-    /// others.
+    /// Returns the indexed SCLs with a `link` at, above or below this URI; some may have deregistered since. Returns
+    /// `None` if the index may be incomplete.
     async fn links(&self, uri: &str, deadline: Instant) -> Result<Option<Vec<NamedReference>>, RequestError> {
         let target = QuestionTarget::Slot(links::place(uri).slot());
         match self.internal(target, Kind::Links(uri.to_owned()), deadline).await {
@@ -124,7 +126,7 @@ impl Client {
                 let members = convert::members(v1::Members { members })?;
                 Ok(Some(members.into_iter().map(|(_, scl)| scl).collect()))
             }
-            // A node of an older release refuses.
+            // A node of an older release rejects the query.
             Ok(answer::What::Links(_)) | Err(RequestError::Refused(_)) => Ok(None),
             Ok(other) => Err(unexpected(&other)),
             Err(error) => Err(error),
@@ -166,14 +168,14 @@ impl Client {
         self.scls(uri, Kind::Overlapping(uri.to_owned()), deadline).await
     }
 
-    /// Asks the shards of the SCLs that the index has for this URI, or all shards if it may not have all.
+    /// Queries the shards of the SCLs that the index lists for this URI, or all shards if the index may be incomplete.
     async fn scls(
         &self,
         uri: &str,
         question: Kind,
         deadline: Instant,
     ) -> Result<Vec<NamedReference>, RequestError> {
-        // Without a map no shard would be asked and the result would be empty.
+        // Without a map, no shard would be queried and the result would be empty.
         let why = RequestError::Unavailable { why: "no cluster map", retry_after: timeouts::RETRY_AFTER };
         if self.map().borrow().is_none() {
             return Err(why);
@@ -187,7 +189,7 @@ impl Client {
         joined(answers.buffer_unordered(OF_ALL_AT_ONCE).try_collect().await?)
     }
 
-    /// Returns the registered SCLs in the order of their ids: the first `limit` of each shard.
+    /// Returns the first `limit` registered SCLs of each shard, sorted by id.
     ///
     /// # Errors
     /// [`RequestError`].
@@ -201,7 +203,7 @@ impl Client {
     }
 }
 
-/// Returns the SCLs in all answers, each once.
+/// Merges the SCLs from all responses and removes duplicates.
 fn joined(answers: Vec<answer::What>) -> Result<Vec<NamedReference>, RequestError> {
     let mut scls: Vec<NamedReference> = Vec::new();
     for answer in answers {
@@ -212,7 +214,7 @@ fn joined(answers: Vec<answer::What>) -> Result<Vec<NamedReference>, RequestErro
             other => return Err(unexpected(&other)),
         }
     }
-    // A shard that was just split may have reported SCLs that the new one reports, too.
+    // Right after a split, the old and the new shard may both report the same SCL.
     scls.sort_by(|one, other| one.id.cmp(&other.id));
     scls.dedup_by(|one, other| one.id == other.id);
     Ok(scls)

@@ -12,9 +12,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 impl Client {
-    /// Polls the channel at `request.target`. Its leader holds the poll for at most `hold` until there is a message; if
-    /// none arrives, the answer is REQUEST_TIMEOUT. The second value is the message's number, to be confirmed by
-    /// [`Client::taken`]. Polls do not count towards `in_flight_max`: the caller limits them.
+    /// Polls the channel at `request.target`. The shard leader holds the poll until a message arrives, or responds with
+    /// REQUEST_TIMEOUT after `hold`. The second value is the message's sequence number, to be acknowledged with
+    /// [`Client::taken`]. Polls do not count toward `in_flight_max`; the caller limits them.
     ///
     /// # Errors
     /// [`RequestError`].
@@ -37,7 +37,7 @@ impl Client {
         }
     }
 
-    /// Confirms that the poller of `channel` has message `sequence`, which is then not handed out again.
+    /// Acknowledges that the poller of `channel` has received message `sequence`, so that it is not delivered again.
     ///
     /// # Errors
     /// [`RequestError`].
@@ -48,8 +48,8 @@ impl Client {
         response(answer).map(drop)
     }
 
-    /// Sends a requestNotify into a communicationChannel and waits for its owner's answer: a response whose body is a
-    /// responseNotify, or a refusal.
+    /// Sends a requestNotify through a communicationChannel and waits for the channel's owner. Returns a response whose
+    /// body is a responseNotify, or a rejection.
     ///
     /// # Errors
     /// [`RequestError`].
@@ -68,7 +68,7 @@ impl Client {
         let bytes = through.encoded_len();
         let kind = v1::internal::Kind::Through(through);
         let what = submission::What::Internal(v1::Internal { kind: Some(kind) });
-        // The request waits for a poll: only a broken stream sends it to the next leader.
+        // The request waits for a poll, so only a broken stream triggers a retry at the next leader.
         let patience = deadline.saturating_duration_since(Instant::now());
         let target = QuestionTarget::Slot(channel.slot());
         response(self.ask_patiently(target, what, bytes, RequestIdSource::Own, deadline, patience).await?)

@@ -1,4 +1,4 @@
-//! Managed devices: the tree's part of their sessions.
+//! Managed devices: the part of their sessions that is stored in the resource tree.
 
 use super::{Client, response, unexpected};
 use crate::{RequestError, target::QuestionTarget};
@@ -10,7 +10,7 @@ use banyan_proto::{
 use tokio::time::Instant;
 
 impl Client {
-    /// Returns the tree's part of a session with the managed device that has this collection of management objects.
+    /// Returns the stored session state of the managed device that owns this mgmtObjs collection.
     ///
     /// # Errors
     /// [`RequestError`].
@@ -22,7 +22,8 @@ impl Client {
         }
     }
 
-    /// Asks a managed device to open a session; answers when it has. The body has the messages of the session if `is_traced`.
+    /// Requests a session from a managed device, and returns once the device has opened one. If `is_traced` is set, the
+    /// body contains the session's messages.
     ///
     /// # Errors
     /// [`RequestError`].
@@ -37,8 +38,8 @@ impl Client {
         response(self.internal(target, v1::internal::Kind::OpenSession(question), deadline).await?)
     }
 
-    /// Reports the outcome of a change of parameters that [`Client::device`] returned. `fault`: why the device refused it;
-    /// `messages`: those of the session, if they are wanted.
+    /// Reports the outcome of a parameter change that [`Client::device`] returned. `fault` is the reason why the device
+    /// rejected the change. `messages` contains the session's messages, if they were requested.
     ///
     /// # Errors
     /// [`RequestError`].
@@ -56,7 +57,7 @@ impl Client {
         response(answer).map(drop)
     }
 
-    /// Returns the resources with store-and-forward policies below a collection of management objects.
+    /// Returns the resources with store-and-forward policies below a mgmtObjs collection.
     ///
     /// # Errors
     /// [`RequestError`].

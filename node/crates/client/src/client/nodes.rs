@@ -1,5 +1,6 @@
-//! One question to many shards. Each node gets one message for the shards that it leads, and they stay asleep. A shard is
-//! asked by itself only if its leader is not found that way, or while the cluster has nodes of an older release.
+//! Fans out one query to many shards. Each node receives one message for the shards that it leads, which does not wake
+//! sleeping shards. A shard is queried individually only if its leader is not found that way, or while the cluster has
+//! nodes of an older release.
 
 use super::{BUSY_RETRY_AFTER, Client};
 use crate::{RequestError, link::Question, map::Map, request::PATIENCE, target::QuestionTarget};
@@ -12,19 +13,19 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use std::collections::BTreeMap;
 use tokio::{sync::SemaphorePermit, time::Instant};
 
-/// Maximum number of shards in one message, which limits the size of its answer.
+/// Maximum number of shards per message, which bounds the response size.
 const SHARDS_PER_MESSAGE: usize = 512;
-/// Maximum number of shards that one request asks by themselves at the same time.
+/// Maximum number of shards that one request queries individually and concurrently.
 const SINGLE_SHARDS_AT_ONCE: usize = 256;
-/// The nodes that were thought to lead are asked, and then those that they name.
+/// Number of rounds: first the presumed leaders are queried, then the leaders that they redirect to.
 const ROUNDS: usize = 2;
 
-/// A shard, and the place at which a discovery continues in it.
+/// A shard and the position at which a discovery resumes in it.
 #[derive(Debug, Clone)]
 pub struct ShardPlace {
     /// The shard.
     pub shard: Extent,
-    /// The end of its previous answer.
+    /// The cursor from the shard's previous response.
     pub from: Option<v1::DiscoveryCursor>,
 }
 
@@ -41,11 +42,12 @@ impl From<&ShardPlace> for v1::ShardPlace {
 }
 
 impl Client {
-    /// Asks these shards, at most `nodes_at_once` nodes at a time, and returns their answers in any order. All answer,
-    /// unless it is a discovery: then each node stops at the question's limit, and the remaining shards must be asked again.
+    /// Queries these shards, at most `nodes_at_once` nodes concurrently, and returns their responses in any order.
+    /// Every shard responds, except in a discovery: there each node stops at the query's limit, and the caller must
+    /// query the remaining shards again.
     ///
     /// # Errors
-    /// [`RequestError`] of the first shard that cannot be asked.
+    /// The [`RequestError`] of the first shard that fails.
     pub async fn ask_shards(
         &self,
         question: &Kind,
@@ -76,7 +78,7 @@ impl Client {
         Ok(answers)
     }
 
-    /// Groups shards by the nodes that probably lead them. Those without a replica that can be reached stay in `places`.
+    /// Groups shards by their presumed leader. Shards without a reachable replica stay in `places`.
     fn messages(&self, map: &Map, places: &mut Vec<ShardPlace>) -> Vec<(NodeId, Vec<ShardPlace>)> {
         let shared = &self.inner.shared;
         let mut by_node = BTreeMap::<NodeId, Vec<ShardPlace>>::new();
@@ -95,7 +97,8 @@ impl Client {
         by_node.iter().flat_map(messages_of).collect()
     }
 
-    /// Returns the shards that the node has dealt with, each with its answer unless another node must be asked.
+    /// Returns the shards that the node has processed, each with its response, or with `None` if the query must be
+    /// retried.
     async fn ask_node(
         &self,
         node: NodeId,
@@ -117,7 +120,7 @@ impl Client {
         let answers = match tokio::time::timeout_at(deadline.min(Instant::now() + PATIENCE), answer).await {
             Ok(Some(What::ShardAnswers(v1::ShardAnswers { answers }))) => answers,
             other => {
-                tracing::debug!(%node, answer = ?other, "a node does not answer for its shards");
+                tracing::debug!(%node, answer = ?other, "batched shard query failed");
                 return Ok(places.into_iter().map(|place| (place, None)).collect());
             }
         };
@@ -129,7 +132,7 @@ impl Client {
                 }
                 (place, None)
             }
-            // Asked by itself, the shard gets time to recover, and its refusal becomes an error.
+            // An individual retry gives the shard time to recover, and turns a rejection into an error.
             Some(What::Busy(_) | What::Refused(_) | What::Response(_)) => (place, None),
             what => (place, what),
         };

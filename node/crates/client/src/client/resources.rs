@@ -1,4 +1,4 @@
-//! Questions about resources that no request of the standard asks, and changes that none makes.
+//! Internal queries and operations on resources, which have no equivalent request in the standard.
 
 use super::{Client, RequestIdSource, response, unexpected};
 use crate::{RequestError, target::QuestionTarget, timeouts::RETRY_AFTER};
@@ -18,8 +18,7 @@ use bytes::Bytes;
 use tokio::time::Instant;
 
 impl Client {
-    /// Returns the members of a root collection that are in `shard`, in the order of names, after `after`, at most
-    /// `limit`.
+    /// Returns up to `limit` members of a root collection in `shard`, sorted by name and starting after `after`.
     ///
     /// # Errors
     /// [`RequestError`].
@@ -42,8 +41,8 @@ impl Client {
         }
     }
 
-    /// Searches `shard` for resources that match and that `entity` may discover, from where the last answer ended.
-    /// Returns about `limit` addresses, and a cursor if there are more.
+    /// Searches `shard` for matching resources that `entity` may discover, resuming at the cursor `from`. Returns about
+    /// `limit` addresses, and a cursor if there are more.
     ///
     /// # Errors
     /// [`RequestError`].
@@ -81,15 +80,15 @@ impl Client {
         match (response.status, response.body) {
             (StatusCode::Ok, Body::Representation(representation)) => Ok(Some(representation)),
             (StatusCode::NotFound, _) => Ok(None),
-            (status, _) => Err(RequestError::Refused(format!("accessRight: {status:?}"))),
+            (status, _) => Err(RequestError::Refused(format!("failed to read the accessRight: {status:?}"))),
         }
     }
 
-    /// Has a shard check the subscriptions on resources that an accessRight governs. Returns the start of the next page; `None`
-    /// when all were checked.
+    /// Makes a shard check the subscriptions to the resources that an accessRight governs. Returns the start of the
+    /// next page, or `None` when all subscriptions have been checked.
     ///
     /// # Errors
-    /// [`RequestError`]; some of the page may not have been checked.
+    /// [`RequestError`]; the page may have been checked only in part.
     pub async fn check_subscriptions(
         &self,
         shard: ShardId,
@@ -101,7 +100,7 @@ impl Client {
             let known = map.shards.shards.iter().find(|known| known.id == shard);
             known.map(Shard::extent)
         });
-        let why = RequestError::Unavailable { why: "the shard is not known", retry_after: RETRY_AFTER };
+        let why = RequestError::Unavailable { why: "unknown shard", retry_after: RETRY_AFTER };
         let target = QuestionTarget::Shard(extent.ok_or(why)?);
         let question = v1::CheckSubscriptions { right: Some(right.into()), after };
         match self.internal(target, v1::internal::Kind::CheckSubscriptions(question), deadline).await? {
@@ -110,7 +109,7 @@ impl Client {
         }
     }
 
-    /// Returns whether a request would be allowed, and why, without carrying it out.
+    /// Returns whether a request would be allowed, and why, without executing it.
     ///
     /// # Errors
     /// [`RequestError`].
@@ -127,8 +126,8 @@ impl Client {
         }
     }
 
-    /// Applies an operation in the subtree `at`. Unless it is an update it must be idempotent by its content, because it may
-    /// be applied more than once.
+    /// Applies an operation in the subtree `at`. An operation other than an update must be inherently idempotent,
+    /// because it may be applied more than once.
     ///
     /// # Errors
     /// [`RequestError`].

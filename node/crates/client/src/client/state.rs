@@ -21,14 +21,15 @@ use tokio::{
 };
 use tonic::transport::Channel;
 
-/// The part of `in_flight_max` that questions to all shards may take, so that a cluster may have more shards than that.
+/// Fan-out queries may use at most `in_flight_max` divided by this number, so that a cluster can have more shards than
+/// that limit.
 const OF_ALL_SHARE: usize = 4;
-/// Maximum number of observers that begin at the same time. All clients of an edge that has stopped come to the others at once,
-/// and a node that has to answer them all together answers none in time.
+/// Maximum number of watches that open concurrently. When an edge stops, all its clients reconnect to the other edges
+/// at the same time, and a node that handles them all together responds to none in time.
 const OBSERVERS_OPENING_MAX: usize = 16;
-/// Octets that a node may send to one observer before its client has read them.
+/// Number of bytes that a node may send on one watch before the client reads them.
 const OBSERVER_WINDOW_BYTES: u32 = 64 << 10;
-/// The largest window of HTTP/2.
+/// The maximum HTTP/2 window size.
 const CONNECTION_WINDOW_MAX: u32 = (1 << 31) - 1;
 
 /// State shared by requests, links and the task that follows the shard map.
@@ -37,21 +38,21 @@ pub(crate) struct ClientState {
     pub(super) map: watch::Sender<Option<Arc<Map>>>,
     pub(super) links: RwLock<HashMap<NodeId, Arc<Link>>>,
     leaders: Mutex<HashMap<ShardId, NodeId>>,
-    /// Channels that the streams of all observers share, with the address.
+    /// The address and channel of each node, shared by all watch streams.
     observer_channels: Mutex<HashMap<NodeId, (String, Channel)>>,
     pub(crate) observers_opening: Semaphore,
-    /// When a replica was last asked for the leader while that did not answer.
+    /// For each shard, when a replica was last queried for the leader because the known leader was unresponsive.
     leader_checks: Mutex<HashMap<ShardId, Instant>>,
     pub(super) sessions: Sessions,
-    /// Admission limit by subtree: one that gets many requests leaves capacity for the others.
+    /// Admission limiter keyed by subtree, so that a busy subtree leaves capacity for the others.
     pub(super) limiter: Arc<AdmissionLimiter<QuestionTarget>>,
-    /// Admission limits by shard; they are lowered while a shard's leader is overloaded.
+    /// Per-shard admission limiters, which are lowered while the shard leader is overloaded.
     shard_limiters: Mutex<HashMap<ShardId, Arc<AdmissionLimiter<QuestionTarget>>>>,
     pub(super) refused: Arc<AdmissionRefusals>,
     pub(super) known_scls: KnownScls,
     /// See [`Client::failure`].
     pub(super) failure: watch::Sender<String>,
-    /// Permits for questions to all shards; the next ones wait.
+    /// Permits for fan-out queries. Further queries wait.
     pub(super) all_shards: Semaphore,
 }
 
@@ -115,7 +116,7 @@ impl ClientState {
         self.leaders.lock().remove(&shard);
     }
 
-    /// Returns the channel for observers at a node, which connects when it is used.
+    /// Returns the lazily connected channel for watches on a node.
     pub(crate) fn observer_channel(&self, node: NodeId) -> Result<Channel, TransportError> {
         let map = self.map();
         let member = map.as_ref().and_then(|map| map.members.get(&node));
@@ -129,7 +130,7 @@ impl ClientState {
             return Ok(channel.clone());
         }
         let endpoint = endpoint(address, self.config.tls.as_ref())?;
-        // A client that reads slowly holds only its own window.
+        // A slow reader blocks only its own stream window.
         let endpoint = endpoint
             .initial_stream_window_size(OBSERVER_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_MAX);
@@ -142,7 +143,8 @@ impl ClientState {
         self.observer_channels.lock().remove(&node);
     }
 
-    /// True for one of all requests that wait for a silent leader, once in [`timeouts::LEADER_CHECK`].
+    /// Returns true at most once per [`timeouts::LEADER_CHECK`] for all requests that wait for the shard's unresponsive
+    /// leader.
     pub(crate) fn may_check_leader(&self, shard: ShardId) -> bool {
         let now = Instant::now();
         let mut checks = self.leader_checks.lock();
@@ -160,17 +162,17 @@ impl ClientState {
         links.retain(|node, link| map.members.get(node).is_some_and(|member| member.address == link.address));
         for (node, member) in &map.members {
             links.entry(*node).or_insert_with(|| {
-                // Twice the limit, because requests that were given up stay in the queue until the stream continues.
+                // Twice the limit, because abandoned requests stay in the queue until the stream makes progress.
                 let queue_max = 2 * self.config.in_flight_max;
                 Arc::new(Link::new(member.address.clone(), self.config.tls.clone(), queue_max))
             });
         }
         drop(links);
-        tracing::info!(epoch = map.shards.epoch, members = map.members.len(), "cluster map");
+        tracing::info!(epoch = map.shards.epoch, members = map.members.len(), "received a new cluster map");
         self.map.send_replace(Some(Arc::new(map)));
     }
 
-    /// Returns the shard of a place; waits for the first map.
+    /// Returns the shard that owns `target`. Waits for the first map if necessary.
     pub(crate) async fn shard(
         &self,
         target: QuestionTarget,

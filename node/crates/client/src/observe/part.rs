@@ -1,4 +1,4 @@
-//! The part of an observer that follows one shard from leader to leader.
+//! The part of a watch that follows one shard across leader changes.
 
 use super::{Arrival, Observation, PAUSE_MAX, progress::Progress};
 use crate::{Client, RequestError, request::PATIENCE, target::QuestionTarget};
@@ -18,10 +18,10 @@ use tokio::{
 use tonic::{Code, Status, Streaming};
 
 const PAUSE_MIN: Duration = Duration::from_millis(30);
-/// Delay that is suggested to a caller when a node has reached its limit of observers.
+/// Retry-After value when a node has reached its watch limit.
 const BUSY_RETRY_AFTER: Duration = Duration::from_secs(5);
 
-/// The containers of one shard.
+/// A watch on the containers of one shard.
 pub(super) struct Part {
     client: Client,
     observation: Arc<Observation>,
@@ -29,27 +29,27 @@ pub(super) struct Part {
     progress: Progress,
     arrivals: Option<Streaming<v1::Arrivals>>,
     backoff: Backoff,
-    /// Number of attempts without a known leader, which go to the replicas in turn.
+    /// Number of attempts without a known leader, which go to the replicas round-robin.
     turn: usize,
     was_open: bool,
     events: VecDeque<PartEvent>,
 }
 
 pub(super) enum PartEvent {
-    /// The first stream is open. It begins at this time, unless the observation had a time for the shard.
+    /// The first stream is open. Contains its start time, unless the observation specified a time for the shard.
     Open(Option<Timestamp>),
     Arrivals(Vec<Arrival>),
     CompleteBefore(Timestamp),
     Unreadable,
     RetainedComplete,
-    /// The part has ended, because other shards own its slots now.
+    /// The part has stopped, because other shards now own its slots.
     Detached(Progress),
     Failed(RequestError),
 }
 
 /// The reason why a part has no stream.
 enum NoStream {
-    /// There is no leader at the moment, or another one.
+    /// There is currently no leader, or the leader has changed.
     Later,
     /// The shard was split or merged.
     Reshaped,
@@ -57,7 +57,7 @@ enum NoStream {
 }
 
 impl Part {
-    /// Creates a part. With `was_open` it resumes the work of earlier parts, and does not report [`PartEvent::Open`].
+    /// Creates a part. With `was_open`, the part resumes from earlier parts and does not report [`PartEvent::Open`].
     pub(super) fn new(
         client: Client,
         observation: Arc<Observation>,
@@ -108,7 +108,7 @@ impl Part {
                     Ok(Some(message)) => self.receive(message, false),
                     Ok(None) => self.arrivals = None,
                     Err(status) => {
-                        tracing::debug!(%status, "an observer's stream broke");
+                        tracing::debug!(%status, "watch stream failed");
                         self.arrivals = None;
                     }
                 }
@@ -123,7 +123,7 @@ impl Part {
         }
     }
 
-    /// Opens a stream to the node that should lead the shard, and receives its first message.
+    /// Opens a stream to the presumed shard leader, and receives the first message.
     async fn open(&mut self) -> Result<(), NoStream> {
         let client = self.client.clone();
         let state = client.state();
@@ -148,7 +148,7 @@ impl Part {
             with_retained: self.progress.owes_retained(),
         };
         let channel = state.observer_channel(node).map_err(|error| {
-            tracing::debug!(%node, error = &error as &dyn std::error::Error, "no channel for an observer");
+            tracing::debug!(%node, error = &error as &dyn std::error::Error, "failed to create a channel for a watch");
             NoStream::Later
         })?;
         let opening = async {
@@ -175,10 +175,10 @@ impl Part {
                 Ok(())
             }
             Ok(Err(status)) if status.code() == Code::Unimplemented => {
-                let why = "a node runs an older release, which has no live streams".to_owned();
+                let why = "a node runs an older release that does not support live streams".to_owned();
                 Err(NoStream::Failed(RequestError::Refused(why)))
             }
-            // The node has reached its limit of observers, but still leads. An open observer waits for capacity.
+            // The node has reached its watch limit, but is still the leader. An open watch waits for capacity.
             Ok(Err(status)) if status.code() == Code::ResourceExhausted && self.was_open => {
                 Err(NoStream::Later)
             }
@@ -186,8 +186,8 @@ impl Part {
                 Err(NoStream::Failed(RequestError::Busy { retry_after: BUSY_RETRY_AFTER }))
             }
             failure => {
-                tracing::debug!(%node, ?failure, "an observer has no stream");
-                // The next one reads the certificates again.
+                tracing::debug!(%node, ?failure, "failed to open a watch stream");
+                // A new channel reloads the certificates.
                 state.remove_observer_channel(node);
                 state.remove_leader(shard.id, node);
                 Err(NoStream::Later)
@@ -195,7 +195,7 @@ impl Part {
         }
     }
 
-    /// `is_first`: the message says where the stream begins.
+    /// Handles a message from the stream. The first message (`is_first`) specifies where the stream starts.
     fn receive(&mut self, message: v1::Arrivals, is_first: bool) {
         let v1::Arrivals { container, instances, complete_before_ms, not_leader, unreadable, retained } =
             message;

@@ -1,16 +1,17 @@
-//! How far the instances of a range of slots have been returned, independent of the shards that own the slots.
+//! Tracks a watch's progress per slot range, independently of the shards that own the slots.
 
 use super::{Arrival, Position, SlotRange};
 use banyan_model::{Path, Timestamp, path::Slot, readings::MeasuredInstance};
 use std::collections::HashMap;
 
-/// The extent to which a part has returned its instances.
+/// The instances that a part has already returned.
 #[derive(Clone, Debug)]
 pub(super) struct Progress {
     /// Usually one. A merged shard has one for each former shard until its stream has caught up: the stream starts at
     /// the earliest of their times, and the instances that the others have already returned are dropped.
     spans: Vec<Span>,
-    /// CreationTime and sequence of the newest instance of containers that have had some since the time of their span.
+    /// The creationTime and sequence number of the newest instance, for each container that has received an instance
+    /// since its span's time.
     newest: HashMap<Path, (Timestamp, u64)>,
 }
 
@@ -18,16 +19,16 @@ pub(super) struct Progress {
 #[derive(Clone, Copy, Debug)]
 struct Span {
     slots: SlotRange,
-    /// Everything that was created before this time has been returned; `None`: no stream has been open yet.
+    /// All instances created before this time have been returned. `None` until the first stream opens.
     complete_before: Option<Timestamp>,
-    /// Retained instances from before this time are older; `None`: the observer resumes an earlier one.
+    /// Retained instances from before this time predate the watch. `None` if the watch resumes an earlier one.
     begins_at: Option<Timestamp>,
-    /// True until all older instances that are retained have come.
+    /// True until all retained instances that predate the watch have arrived.
     owes_retained: bool,
 }
 
 impl Progress {
-    /// Returns the progress of all slots for an observer that starts at this position.
+    /// Returns the progress of all slots for a watch that starts at this position.
     pub(super) fn at(position: &Position, owes_retained: bool) -> Progress {
         let span = |slots, complete_before| Span { slots, complete_before, begins_at: None, owes_retained };
         let mut spans: Vec<Span> = position.ranges().map(|(slots, time)| span(slots, Some(time))).collect();
@@ -48,7 +49,7 @@ impl Progress {
         progress
     }
 
-    /// Returns the time at which the next stream must start; `None`: with the next instance.
+    /// Returns the time at which the next stream must start, or `None` to start with the next instance.
     pub(super) fn since(&self) -> Option<Timestamp> {
         self.spans.iter().filter_map(|span| span.complete_before).min()
     }
@@ -70,8 +71,8 @@ impl Progress {
         }
     }
 
-    /// Records that the stream has returned all retained instances, and all that were created before this time. Slots
-    /// that are ahead of this time stay there.
+    /// Records that the stream has returned all retained instances and all instances created before this time. Slots
+    /// that are already ahead keep their time.
     pub(super) fn complete_before(&mut self, time: Timestamp) {
         self.newest.retain(|_, (newest, _)| *newest >= time);
         for span in &mut self.spans {
@@ -113,8 +114,8 @@ impl Progress {
         is_new.then(|| Arrival { container: container.clone(), instance, is_retained, is_past })
     }
 
-    /// Records an instance; false if it was returned before. Each has a later creationTime than those before it in its
-    /// container, or the same one while the cluster has older nodes.
+    /// Records an instance, and returns false if it is a duplicate. Within a container, creationTime strictly
+    /// increases, except that it may repeat while the cluster has older nodes.
     fn is_new(&mut self, container: &Path, instance: &MeasuredInstance) -> bool {
         let place = (instance.creation_time, instance.sequence);
         match self.newest.get_mut(container) {
@@ -180,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_report_from_before_the_beginning_does_not_move_it_back() {
+    fn a_report_from_before_the_start_does_not_rewind_the_progress() {
         let mut progress = begun(LOWER, 11, true);
         progress.complete_before(Timestamp(10));
         assert_eq!(progress.since(), Some(Timestamp(11)));

@@ -1,4 +1,4 @@
-//! Fake nodes: tonic servers in this process that answer according to a script and record the requests.
+//! Fake nodes: in-process tonic servers that respond according to a script and record the requests.
 
 use banyan_client::{Client, Config};
 use banyan_model::{
@@ -27,25 +27,25 @@ use tonic::{Request, Response, Status, Streaming};
 /// Reaction of a node to a submission.
 #[derive(Clone, Debug)]
 pub(crate) enum Act {
-    /// Carries it out and answers.
+    /// Executes the request and responds.
     Do,
-    /// Names another leader; 0 if it knows none.
+    /// Redirects to another leader; 0 if the leader is unknown.
     NotLeader(u64),
-    /// Reports that it is busy.
+    /// Reports that the node is busy.
     Busy(u32),
-    /// Never answers.
+    /// Never responds.
     Silence,
     /// Reports that the outcome is unknown.
     Unknown,
-    /// Refuses it for good.
+    /// Rejects the request permanently.
     Refuse,
     /// Breaks the stream.
     Break,
-    /// Carries it out, then reacts in the other way.
+    /// Executes the request, then performs the inner reaction.
     DoBut(Box<Act>),
-    /// Answers in a form of a later release.
+    /// Responds with a message type of a later release.
     Strange,
-    /// Answers octets that are no response.
+    /// Responds with bytes that are not a valid response.
     Garbage,
 }
 
@@ -71,16 +71,16 @@ type Chooser = Box<dyn Fn(&Seen, usize) -> Act + Send>;
 #[derive(Default)]
 pub(crate) struct State {
     pub(crate) leader: u64,
-    /// Next reactions of each node. After them the leader carries requests out, and the others name the leader.
+    /// Each node's next reactions. Afterward, the leader executes requests and the other nodes redirect to it.
     pub(crate) script: HashMap<u64, VecDeque<Act>>,
-    /// Chooses the reaction instead of the script, by the submission and the number of its attempts.
+    /// Overrides the script: chooses the reaction from the submission and the number of earlier attempts.
     pub(crate) chooser: Option<Chooser>,
     pub(crate) seen: Vec<Seen>,
     pub(crate) frames: usize,
-    /// Nodes that were asked for a stream of instances. Those asked first refuse.
+    /// Nodes that received a watch request. The first `refused_observers` requests are rejected.
     pub(crate) observed: Vec<u64>,
     pub(crate) refused_observers: usize,
-    /// requestingEntities of the requests that were carried out.
+    /// requestingEntities of the executed requests.
     pub(crate) done: BTreeSet<String>,
 }
 
@@ -147,14 +147,14 @@ impl Cluster {
 
     pub(crate) async fn client_with(&self, config: Config) -> Client {
         let client = Client::new(config).expect("a sound configuration");
-        // Nodes are asked in turn until the leader is found, so a request discovers which ones are up.
+        // The client tries the nodes in turn until it finds the leader, so a request discovers which nodes are up.
         banyan_testkit::wait::until("the client is ready", || client.ready()).await;
         tokio::time::sleep(Duration::from_millis(200)).await;
         client
     }
 }
 
-/// Returns a directory state with `count` shards on all nodes.
+/// Returns cluster metadata with `count` shards on all nodes.
 pub(crate) fn map(epoch: u64, cluster: u64, addresses: &[String], count: u64) -> v1::DirectoryState {
     let nodes: Vec<NodeId> = (1..).map(NodeId).take(addresses.len()).collect();
     let member = |(node, address): (&NodeId, &String)| v1::NodeInfo {
@@ -204,13 +204,13 @@ impl submit_server::Submit for Node {
 }
 
 impl Node {
-    /// Serves a stream until the script or the client ends it.
+    /// Serves a stream until the script or the client closes it.
     async fn serve(
         self,
         mut frames: Streaming<v1::SubmitFrame>,
         answers: mpsc::Sender<Result<v1::AnswerFrame, Status>>,
     ) {
-        // A silent node keeps the stream open.
+        // An unresponsive node keeps the stream open.
         while let Ok(Some(frame)) = frames.message().await {
             self.cluster.state().frames += 1;
             for submission in frame.submissions {
@@ -253,7 +253,7 @@ impl Node {
         (act, name)
     }
 
-    /// `None` breaks the stream; `Some(None)` is silence.
+    /// Returns `None` to break the stream, and `Some(None)` to send no response.
     #[allow(clippy::option_option)]
     fn act(&self, act: Act, name: &str) -> Option<Option<(Option<answer::What>,)>> {
         let what = match act {
@@ -290,7 +290,7 @@ impl Node {
 impl observe_server::Observe for Node {
     type StreamStream = Pin<Box<dyn Stream<Item = Result<v1::Arrivals, Status>> + Send>>;
 
-    /// Returns a stream that begins and has no instances, once enough others were refused.
+    /// Rejects the first `refused_observers` requests, then returns an open stream without instances.
     async fn stream(&self, _: Request<v1::ObserveRequest>) -> Result<Response<Self::StreamStream>, Status> {
         let mut state = self.cluster.state();
         state.observed.push(self.number);

@@ -1,5 +1,5 @@
-//! The client against misleading nodes: whatever they do, all attempts of a write have one id, and the reported result
-//! is true.
+//! Tests the client against misbehaving nodes: all attempts of a write must have the same id, and the reported result
+//! must be correct.
 
 mod cluster;
 
@@ -28,7 +28,7 @@ fn said(result: Result<ResponsePrimitive, RequestError>) -> String {
         Err(RequestError::Unavailable { why, .. }) => format!("unavailable: {why}"),
         Err(RequestError::OutcomeUnknown { .. }) => "outcome unknown".to_owned(),
         Err(RequestError::Refused(why)) => format!("refused: {why}"),
-        Err(RequestError::Answer(_)) => "unreadable answer".to_owned(),
+        Err(RequestError::Answer(_)) => "undecodable response".to_owned(),
     }
 }
 
@@ -52,7 +52,7 @@ async fn the_leader_is_found_once_and_remembered() {
 }
 
 #[tokio::test]
-async fn a_leader_at_its_limit_rejects_a_new_observer_and_stays_the_leader() {
+async fn a_leader_at_its_limit_rejects_a_new_watch_and_stays_the_leader() {
     let cluster = Cluster::of_three().await;
     let client = cluster.client().await;
     ask(&client, "finds the leader").await;
@@ -70,7 +70,7 @@ async fn a_leader_at_its_limit_rejects_a_new_observer_and_stays_the_leader() {
 }
 
 #[tokio::test]
-async fn a_change_of_leaders_is_followed() {
+async fn the_client_follows_a_leader_change() {
     let cluster = Cluster::of_three().await;
     let client = cluster.client().await;
     ask(&client, "before").await;
@@ -89,18 +89,18 @@ async fn a_change_of_leaders_is_followed() {
 }
 
 #[tokio::test]
-async fn two_nodes_that_name_each_other_are_not_asked_in_a_tight_loop() {
+async fn two_nodes_that_redirect_to_each_other_cause_no_tight_loop() {
     let cluster = Cluster::of_three().await;
     let client = cluster.client().await;
     cluster.state().chooser = Some(Box::new(|seen, _| Act::NotLeader(if seen.node == 1 { 2 } else { 1 })));
-    // With a read, since the outcome of a write is unknown if a question is still open at the deadline.
+    // Uses a read, because the outcome of a write is unknown if an attempt is still pending at the deadline.
     let read = client.submit(request("w", Method::Retrieve), within(1_000)).await;
-    assert_eq!(said(read), "unavailable: no answer in time");
+    assert_eq!(said(read), "unavailable: timed out waiting for a response");
     assert!(asked(&cluster, "w").len() < 100);
 }
 
 #[tokio::test]
-async fn what_may_have_been_done_is_asked_again_under_the_same_id() {
+async fn a_write_with_an_unknown_outcome_is_retried_with_the_same_id() {
     for lost in [Act::Break, Act::Unknown, Act::Strange] {
         for (first, taken) in [(done_but(lost.clone()), true), (lost.clone(), false)] {
             let cluster = Cluster::of_three().await;
@@ -142,7 +142,7 @@ async fn requests_at_a_frozen_leader_go_to_the_next_one_soon_after_its_election(
     // The others know of no other leader yet.
     let checks = || cluster.state().seen.iter().filter(|seen| seen.by != "before" && seen.node != 2).count();
     until("the leader is checked", || checks() >= REQUESTS + 3).await;
-    assert!(checks() < 2 * REQUESTS, "one request asks for all that wait");
+    assert!(checks() < 2 * REQUESTS, "one request checks the leader on behalf of all waiting requests");
     cluster.state().leader = 3;
     let elected = Instant::now();
     for answer in join_all(waiting).await {
@@ -157,13 +157,14 @@ async fn a_slow_leader_is_waited_for() {
     let client = cluster.client().await;
     ask(&client, "before").await;
     cluster.script(2, [done_but(Act::Silence)]);
-    // The others report that it still leads: it is asked again only after it answered or its stream broke.
+    // The others report that node 2 is still the leader, so the client retries there only after a response or a broken
+    // stream.
     assert_eq!(ask(&client, "w").await, "outcome unknown");
     assert_eq!(asked(&cluster, "w").iter().filter(|node| **node == 2).count(), 1);
 }
 
 #[tokio::test]
-async fn an_error_is_never_told_as_a_certain_failure_that_is_none() {
+async fn an_unknown_outcome_is_never_reported_as_a_definite_failure() {
     // First reactions, later reaction, result for a write, result for a read.
     let table = [
         // No node ever accepted it: the result is certain.
@@ -171,20 +172,20 @@ async fn an_error_is_never_told_as_a_certain_failure_that_is_none() {
         (vec![], Act::Busy(100), "busy", "busy"),
         (vec![], Act::Refuse, "refused: not yours to ask", "refused: not yours to ask"),
         // A node may have accepted it.
-        (vec![], Act::Silence, "outcome unknown", "unavailable: no answer in time"),
-        (vec![], Act::Unknown, "outcome unknown", "unavailable: no answer in time"),
+        (vec![], Act::Silence, "outcome unknown", "unavailable: timed out waiting for a response"),
+        (vec![], Act::Unknown, "outcome unknown", "unavailable: timed out waiting for a response"),
         (vec![done_but(Act::Unknown)], Act::NotLeader(0), "outcome unknown", "unavailable: no leader"),
         (vec![done_but(Act::Unknown)], Act::Busy(100), "outcome unknown", "busy"),
         (vec![done_but(Act::Break)], Act::Busy(100), "outcome unknown", "busy"),
         (vec![done_but(Act::Break)], Act::Refuse, "outcome unknown", "refused: not yours to ask"),
         (vec![done_but(Act::Silence)], Act::Refuse, "outcome unknown", "refused: not yours to ask"),
-        (vec![], done_but(Act::Garbage), "unreadable answer", "unreadable answer"),
+        (vec![], done_but(Act::Garbage), "undecodable response", "undecodable response"),
     ];
     let cases = table.into_iter().flat_map(|(first, then, writes, reads)| {
         [(Method::Create, writes), (Method::Retrieve, reads)]
             .map(|(method, expected)| check(first.clone(), then.clone(), method, expected))
     });
-    // All cases at once would compete for the processor longer than the client waits for a node.
+    // Running all cases concurrently would starve them of CPU for longer than the client waits for a node.
     stream::iter(cases).for_each_concurrent(6, |case| case).await;
 }
 
@@ -194,16 +195,16 @@ async fn check(first: Vec<Act>, then: Act, method: Method, expected: &str) {
     let cluster = Cluster::of_three().await;
     let client = cluster.client().await;
     cluster.state().chooser = Some(Box::new(move |_, times| first.get(times).unwrap_or(&then).clone()));
-    // Results that come before the deadline get plenty of time, because a write that is still open at the deadline is
-    // uncertain.
-    let ends_by_deadline = expected == "outcome unknown" || expected.ends_with("no answer in time");
+    // Cases that finish before the deadline get a generous one, because a write that is still pending at the deadline
+    // has an unknown outcome.
+    let ends_by_deadline = expected == "outcome unknown" || expected.ends_with("timed out waiting for a response");
     let millis = if ends_by_deadline { 2_500 } else { 60_000 };
     let began = Instant::now();
     let result = client.submit(request("w", method), within(millis)).await;
     // A busy machine may delay the result, but not that long.
     assert!(began.elapsed() < Duration::from_millis(millis + 2_500), "{about}: late");
     if let Err(error) = &result {
-        // The client may invite a retry only if nothing was done.
+        // The client may suggest a retry only if the request was not executed.
         let invited = error.response().retry_after_ms.is_some();
         let done = cluster.state().done.contains("w");
         assert!(!(invited && done && method == Method::Create), "{about}: {error}");
@@ -215,7 +216,7 @@ async fn check(first: Vec<Act>, then: Act, method: Method, expected: &str) {
 }
 
 #[test]
-fn what_the_issuer_is_told() {
+fn errors_map_to_a_status_and_a_retry_after() {
     let second = Duration::from_secs(1);
     for (error, status, retry_after_ms) in [
         (RequestError::Busy { retry_after: second }, StatusCode::ServiceUnavailable, Some(1_000)),
@@ -266,9 +267,9 @@ async fn nothing_is_misreported_whatever_the_nodes_do() {
         for (name, result) in names.iter().zip(results) {
             asked(&cluster, name);
             match result {
-                Ok(_) => assert!(done.contains(name), "seed {seed}: {name} was told done"),
+                Ok(_) => assert!(done.contains(name), "seed {seed}: {name} was reported as executed"),
                 Err(RequestError::OutcomeUnknown { .. }) => {}
-                Err(error) => assert!(!done.contains(name), "seed {seed}: {name} was told {error}"),
+                Err(error) => assert!(!done.contains(name), "seed {seed}: {name} was executed but reported as {error}"),
             }
         }
         let ids: BTreeSet<_> = cluster.state().seen.iter().map(|seen| seen.id).collect();
@@ -278,7 +279,7 @@ async fn nothing_is_misreported_whatever_the_nodes_do() {
 }
 
 #[tokio::test]
-async fn the_watermark_follows_what_was_answered() {
+async fn the_watermark_advances_with_the_responses() {
     let cluster = Cluster::of_three().await;
     let client = cluster.client().await;
     for name in ["a", "b", "c"] {
@@ -286,11 +287,11 @@ async fn the_watermark_follows_what_was_answered() {
     }
     let last = cluster.state().seen.last().cloned().expect("three requests");
     let (_, sequence) = last.id.expect("a write");
-    assert_eq!((sequence, last.acked_below), (3, 3), "everything before it was answered");
+    assert_eq!((sequence, last.acked_below), (3, 3), "all earlier requests have completed");
 }
 
 #[tokio::test]
-async fn memory_is_bounded_by_refusing() {
+async fn memory_is_bounded_by_rejecting_requests() {
     let cluster = Cluster::of_three().await;
     // One subtree gets half of the limit.
     let client = cluster.client_with(Config { in_flight_max: 4, ..cluster.config() }).await;
@@ -310,14 +311,14 @@ async fn memory_is_bounded_by_refusing() {
         target: Path::parse("groups/g").expect("a path"),
         ..write("elsewhere")
     };
-    assert_eq!(said(client.submit(elsewhere, within(300)).await), "outcome unknown", "it was let in");
+    assert_eq!(said(client.submit(elsewhere, within(300)).await), "outcome unknown", "it was admitted");
     for one in held {
         assert_eq!(said(one.await.expect("no panic")), "outcome unknown");
     }
     cluster.state().chooser = None;
     assert_eq!(ask(&client, "fourth").await, "created by node 2");
 
-    // The same limit for octets.
+    // The same applies to the byte limit.
     let client = cluster.client_with(Config { in_flight_bytes_max: 1 << 20, ..cluster.config() }).await;
     let large = || {
         let raw = Body::Raw { content_type: "text/plain".to_owned(), bytes: vec![b'x'; 700 << 10].into() };
@@ -352,7 +353,7 @@ async fn requests_of_one_tick_share_frames() {
 #[tokio::test]
 async fn newer_maps_are_followed_and_others_ignored() {
     let cluster = Cluster::of_three().await;
-    // One seed is enough, because the others are learned.
+    // One seed is enough, because the client discovers the other nodes.
     let config = Config { nodes: vec![cluster.addresses[0].clone()], ..cluster.config() };
     let client = cluster.client_with(config).await;
     assert_eq!(ask(&client, "before").await, "created by node 2");
@@ -386,7 +387,7 @@ fn v1_without_shards(epoch: u64, cluster: &Cluster) -> banyan_proto::v1::Directo
 
 #[tokio::test(start_paused = true)]
 async fn without_a_cluster_nothing_waits_past_its_deadline() {
-    // Bound but never served: it accepts connections and stays silent.
+    // Bound but never served: the listener accepts connections and never responds.
     let mute = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let nodes = vec![mute.local_addr().expect("bound").to_string(), "127.0.0.1:1".to_owned()];
     let client = Client::new(Config { nodes, ..Config::default() }).expect("a sound configuration");
