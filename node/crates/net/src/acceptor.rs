@@ -1,6 +1,6 @@
-//! Accepts the connections of a TCP port, whatever protocol they carry: limits for their sources, and their end.
+//! Accepts TCP connections for any protocol, enforces per-source limits, and drains the connections on shutdown.
 //!
-//! A connection above a limit of its source is reset before anything is computed for it.
+//! A connection that exceeds a per-source limit is reset before any work is done for it.
 
 use crate::{
     Rates, RefusalCounters, Source,
@@ -16,20 +16,22 @@ use tokio::{
 };
 use tracing::{debug, error, warn};
 
-/// Limits for the connections of a port.
+/// Connection limits of a port.
 #[derive(Clone, Debug)]
 pub struct Acceptor {
-    /// Limit of simultaneous connections; further ones wait in the kernel's backlog.
+    /// Maximum number of concurrent connections. Further connections wait in the kernel's backlog.
     pub connections_max: usize,
-    /// Limit of simultaneous connections of one source (IPv4 address, IPv6 /64); further ones are reset. 0 disables it.
+    /// Maximum number of concurrent connections per source (IPv4 address, IPv6 /64). Further connections are reset. 0
+    /// disables the limit.
     pub source_connections_max: usize,
-    /// Limit of connections of one source that have not said yet what they want. 0 disables it.
+    /// Maximum number of connections per source that have not sent their first request yet. 0 disables the limit.
     pub source_half_open_max: usize,
-    /// Limit of handshakes per second of one network (IPv4 /24, IPv6 /64), with twice as many at once. 0 disables it.
+    /// Maximum handshakes per second per network (IPv4 /24, IPv6 /64), with bursts of twice as many. 0 disables the
+    /// limit.
     pub handshakes_per_second: u32,
-    /// Time limit for connections to end when the port is closed.
+    /// Timeout for draining the connections after the port closes.
     pub drain_timeout: Duration,
-    /// Counts what the limits refuse.
+    /// Counters for the connections that the limits reject.
     pub refused: Arc<RefusalCounters>,
 }
 
@@ -40,17 +42,17 @@ pub struct NewConnection {
     pub socket: TcpStream,
     /// Address of the peer.
     pub address: SocketAddr,
-    /// Drop it once the peer has said what it wants.
+    /// Drop this guard once the peer has sent its first request.
     pub half_open: HalfOpen,
 }
 
-/// Share of a source's limit for half-open connections.
+/// A permit that counts toward a source's limit of half-open connections.
 #[derive(Debug)]
 pub struct HalfOpen(#[allow(dead_code, reason = "counts until it is dropped")] SourcePermit);
 
 impl Acceptor {
-    /// Runs `connection` for each connection until `stop` resolves. Then it calls `stopping`, and waits for the
-    /// connections that are left.
+    /// Runs `connection` for each accepted connection until `stop` resolves. Then calls `stopping` and drains the
+    /// remaining connections.
     pub async fn serve<F: Future<Output = ()> + Send + 'static>(
         self,
         listener: TcpListener,
@@ -67,7 +69,7 @@ impl Acceptor {
                 () = &mut stop => break,
                 Some(ended) = connections.join_next(), if !connections.is_empty() => {
                     if let Err(panic) = ended {
-                        error!(%panic, "a connection's task failed");
+                        error!(%panic, "a connection task failed");
                     }
                     continue;
                 }
@@ -83,15 +85,16 @@ impl Acceptor {
                         });
                     }
                     Err(over) => {
-                        debug!(%address, over, "connection reset");
-                        // Otherwise the peer's socket lingers at this end; nothing was written that could be lost.
+                        debug!(%address, over, "reset a connection that exceeds a limit");
+                        // Without a reset, the socket would linger on this side. Nothing has been written that could be
+                        // lost.
                         if let Err(failure) = socket.set_zero_linger() {
                             debug!(%address, %failure, "failed to reset a connection");
                         }
                     }
                 },
-                // The process is out of file descriptors, or the peer left before it was accepted: the listener goes
-                // on.
+                // The process is out of file descriptors, or the peer disconnected before it was accepted. The listener
+                // continues in both cases.
                 Err(failure) => {
                     warn!(%failure, "failed to accept a connection");
                     sleep(Duration::from_millis(50)).await;
@@ -119,7 +122,7 @@ async fn accept(
     Ok((socket, address, slot))
 }
 
-/// Limits for the sources of a port.
+/// Per-source limits of a port.
 struct Sources {
     connections: SourceLimit,
     half_open: SourceLimit,
@@ -146,14 +149,14 @@ impl Sources {
             what
         };
         let connection = self.connections.take(source);
-        let connection = connection.ok_or_else(|| over(&refused.connections, "connections of one source"))?;
+        let connection = connection.ok_or_else(|| over(&refused.connections, "connections per source"))?;
         let half_open = self.half_open.take(source);
         let half_open =
-            half_open.ok_or_else(|| over(&refused.half_open, "half-open connections of one source"))?;
+            half_open.ok_or_else(|| over(&refused.half_open, "half-open connections per source"))?;
         if let Some(handshakes) = &self.handshakes
             && handshakes.take(source.network()).is_err()
         {
-            return Err(over(&refused.handshakes, "handshakes a second of one network"));
+            return Err(over(&refused.handshakes, "handshakes per second per network"));
         }
         Ok((connection, HalfOpen(half_open)))
     }

@@ -1,35 +1,35 @@
-//! Memory that the bodies of all requests share, whatever protocol they come by.
+//! A memory budget that the request bodies of all protocols share.
 
 use banyan_model::{Refusal, StatusCode};
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Memory for bodies: one permit for each KiB.
+/// Memory budget for request bodies, with one permit per KiB.
 #[derive(Clone, Debug)]
 pub struct Budget(Arc<Semaphore>);
 
-/// Memory that a body takes until this is dropped.
+/// Memory that is reserved for a body until the share is dropped.
 #[derive(Debug, Default)]
 pub struct Share(Option<OwnedSemaphorePermit>);
 
 const KIB: usize = 1024;
 
 impl Budget {
-    /// Creates a budget of so many octets.
+    /// Creates a budget of `bytes_max` bytes.
     pub fn new(bytes_max: usize) -> Budget {
         Budget(Arc::new(Semaphore::new((bytes_max / KIB).min(Semaphore::MAX_PERMITS))))
     }
 
-    /// Enlarges a share to this number of octets.
+    /// Grows a share to `length` bytes.
     ///
     /// # Errors
-    /// `ServiceUnavailable`: the memory is used up.
+    /// `ServiceUnavailable` if the budget is exhausted.
     pub fn grow(&self, share: &mut Share, length: usize) -> Result<(), Refusal> {
         let permits = share.0.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
         let more = u32::try_from(length.div_ceil(KIB).saturating_sub(permits)).unwrap_or(u32::MAX);
         let granted = Arc::clone(&self.0)
             .try_acquire_many_owned(more)
-            .map_err(|_| Refusal::new(StatusCode::ServiceUnavailable, "too many request bodies at once"))?;
+            .map_err(|_| Refusal::new(StatusCode::ServiceUnavailable, "too many concurrent request bodies"))?;
         match &mut share.0 {
             Some(share) => share.merge(granted),
             None => share.0 = Some(granted),

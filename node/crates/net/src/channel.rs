@@ -1,5 +1,5 @@
-//! Turns an accepted connection into a stream and a peer: plain, by TLS, or by another channel that proves the peer's
-//! identity.
+//! Turns an accepted connection into a stream and a peer: in plaintext, over TLS, or over another channel that
+//! authenticates the peer.
 
 use crate::{Peer, tls::ReloadingTls};
 use std::{fmt, io, net::SocketAddr, pin::Pin};
@@ -16,7 +16,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 /// Future that [`Channel::accept`] returns.
 pub type AcceptFuture<'a> = Pin<Box<dyn Future<Output = io::Result<(Box<dyn Stream>, Peer)>> + Send + 'a>>;
 
-/// Secures accepted connections. The server limits the time; dropping the future aborts the handshake.
+/// Secures accepted connections. The server enforces the timeout; dropping the future aborts the handshake.
 pub trait Channel: fmt::Debug + Send + Sync + 'static {
     /// Performs the handshake.
     ///
@@ -24,13 +24,13 @@ pub trait Channel: fmt::Debug + Send + Sync + 'static {
     /// The handshake failed; the peer gets only the alert that was sent.
     fn accept(&self, socket: TcpStream, address: SocketAddr) -> AcceptFuture<'_>;
 
-    /// True if the channel has a handshake, whose rate is limited for each network.
+    /// Returns true if the channel has a handshake, which is rate-limited per network.
     fn shakes_hands(&self) -> bool {
         true
     }
 }
 
-/// Plain TCP, which proves nothing.
+/// Plain TCP, without authentication.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Plain;
 

@@ -1,9 +1,9 @@
 //! Connections and their limits, for every protocol.
 //!
-//! In reading order: an [`Acceptor`] accepts TCP connections within the limits for each [`Source`]. A [`Channel`] turns one
-//! into a [`Stream`] and a [`Peer`]: [`Plain`], behind a load balancer ([`Proxied`]), by [`tls`], or by the pre-shared keys of
-//! [`mid`], which yield a [`session`]. [`websocket`] carries a stream over HTTP. [`RequestRates`], [`Budget`] and [`FairPool`]
-//! limit requests, memory and long-lived resources.
+//! In reading order: an [`Acceptor`] accepts TCP connections within the limits for each [`Source`]. A [`Channel`] turns
+//! a connection into a [`Stream`] and a [`Peer`]: [`Plain`], behind a load balancer ([`Proxied`]), over [`tls`], or
+//! with the pre-shared keys of [`mid`], which yield a [`session`]. [`websocket`] carries a stream over HTTP.
+//! [`RequestRates`], [`Budget`] and [`FairPool`] limit requests, memory and long-lived resources.
 //!
 //! This crate is internal: only the paths that `banyan-binding` re-exports are covered by the compatibility promise.
 

@@ -1,9 +1,9 @@
-//! Secure channel of mId with pre-shared keys (TS 102 690 clause 8): TLS-PSK with Kmr or Kmc.
+//! The secure mId channel with pre-shared keys (TS 102 690 clause 8): TLS-PSK with Kmr or Kmc.
 //!
-//! OpenSSL does the handshake, because rustls has no TLS-PSK (docs/decisions/0022). It
-//! asks for keys in synchronous callbacks, which must not block. Therefore [`Psk`] reads the peer's identity before
-//! OpenSSL does, asks [`KeyLookup`], and lets OpenSSL continue when the answer is there. [`PskConnector`] is the client
-//! side, for gateways.
+//! OpenSSL performs the handshake, because rustls has no TLS-PSK (docs/decisions/0022). OpenSSL requests keys in
+//! synchronous callbacks, which must not block. [`Psk`] therefore reads the peer's identity before OpenSSL does,
+//! queries [`KeyLookup`], and resumes the handshake when the result arrives. [`PskConnector`] is the client side, for
+//! gateways.
 //!
 //! Invariants: no handshake succeeds without a key from [`KeyLookup`]; the session names the owner of the key that was
 //! used; a peer cannot distinguish an unknown identity from a wrong key.
@@ -26,8 +26,8 @@ pub const CONNECTION_LABEL: &str = "EXPORTER-ETSI-TC-M2M-Connection";
 
 /// Looks up keys by the PSK identity that a peer sends.
 pub trait KeyLookup: Send + Sync + 'static {
-    /// Returns the key of an identity (1 to 128 octets, possibly no UTF-8) and its owner. `None` if the identity is
-    /// unknown, expired or revoked, which the peer must not be able to distinguish. The look-up may take long: only its
-    /// own handshake waits, within the time limit for handshakes. `peer` is the address that sent the identity.
+    /// Returns the key and the owner of an identity (1 to 128 bytes, not necessarily UTF-8). Returns `None` if the
+    /// identity is unknown, expired or revoked; the peer must not be able to distinguish these cases. A slow lookup
+    /// delays only its own handshake, up to the handshake timeout. `peer` is the address that sent the identity.
     fn key(&self, identity: &[u8], peer: SocketAddr) -> impl Future<Output = Option<(Key, KeyOwner)>> + Send;
 }

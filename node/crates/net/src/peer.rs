@@ -7,9 +7,9 @@ use std::{net::SocketAddr, sync::Arc};
 /// The other end of a connection, as far as the transport has verified it.
 #[derive(Clone, Debug)]
 pub struct Peer {
-    /// Its address.
+    /// The peer's address.
     pub address: SocketAddr,
-    /// Its verified certificate chain, leaf first; empty without mutual TLS.
+    /// The peer's verified certificate chain, leaf first; empty without mutual TLS.
     pub certificates: Vec<CertificateDer<'static>>,
     /// True if the connection is secured by TLS.
     pub secure: bool,

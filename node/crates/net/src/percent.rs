@@ -1,7 +1,7 @@
-//! Percent escapes (RFC 3986).
+//! Percent-encoding (RFC 3986).
 
-/// Decodes escapes; with `plus_is_space`, `+` stands for a space, as in forms. `None` for a broken escape or invalid
-/// UTF-8.
+/// Decodes percent escapes. With `plus_is_space`, `+` is decoded as a space, as in forms. Returns `None` for a
+/// malformed escape or invalid UTF-8.
 pub fn decode(text: &str, plus_is_space: bool) -> Option<String> {
     let mut out = Vec::with_capacity(text.len());
     let mut bytes = text.bytes();

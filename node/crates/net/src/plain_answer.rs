@@ -1,9 +1,9 @@
-//! Answers of the server itself, to what is no HTTP request that a service could answer.
+//! Plain-text responses that the server itself sends for requests that cannot be passed to a service.
 
 use http::StatusCode;
 use std::time::SystemTime;
 
-/// Returns the last answer on an HTTP/1 connection, with a sentence as its body.
+/// Returns a response that closes an HTTP/1 connection, with `why` as its body.
 pub fn last(status: StatusCode, why: &str) -> Vec<u8> {
     let date = httpdate::fmt_http_date(SystemTime::now());
     let length = why.len() + 1;

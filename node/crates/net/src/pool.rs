@@ -1,7 +1,7 @@
 //! A limited resource that many owners share, and that no single owner can use up.
 //!
-//! An owner may hold three quarters of what the others leave. A fixed share would either waste most of the pool when there
-//! is one large client, or let a few clients fill it.
+//! An owner may hold three quarters of the capacity that the other owners leave free. A fixed share would either waste
+//! most of the pool when there is one large client, or let a few clients fill it.
 
 use parking_lot::Mutex;
 use std::{collections::HashMap, sync::Arc};

@@ -1,19 +1,18 @@
-//! Connections behind a balancer that only passes octets on. It puts a header of the PROXY protocol in front of them, by
-//! which the address of the client is known.
+//! Connections behind a layer 4 load balancer, which prepends a PROXY protocol header with the client's address.
 
 use crate::{AcceptFuture, Channel, Peer};
 use ppp::{v1, v2};
 use std::{io, net::SocketAddr, sync::Arc};
 use tokio::{io::AsyncReadExt, net::TcpStream};
 
-/// Beginning of a header of version 2.
+/// Signature of a version 2 header.
 const VERSION_2: &[u8; 12] = b"\r\n\r\n\0\r\nQUIT\n";
-/// Octets before the addresses in version 2; the last two have the length of what follows.
+/// Number of bytes before the addresses in a version 2 header. The last two contain the length of the rest.
 const HEADER_2: usize = 16;
-/// Most octets of a header of version 1, which is a line.
+/// Maximum length of a version 1 header, which is one line.
 const LINE_MAX: usize = 107;
 
-/// Reads the header of a balancer before the handshake of another channel.
+/// Reads a load balancer's PROXY header before the handshake of the inner channel.
 #[derive(Debug)]
 pub struct Proxied(pub Arc<dyn Channel>);
 
@@ -21,7 +20,7 @@ impl Channel for Proxied {
     fn accept(&self, mut socket: TcpStream, balancer: SocketAddr) -> AcceptFuture<'_> {
         Box::pin(async move {
             let header = read(&mut socket).await?;
-            // A balancer that only looks whether this port answers names no client.
+            // A load balancer's health check has no client address.
             let address = client(&header)?.unwrap_or(balancer);
             let (stream, peer) = self.0.accept(socket, address).await?;
             Ok((stream, Peer { address, ..peer }))
@@ -51,9 +50,9 @@ async fn read(socket: &mut TcpStream) -> io::Result<Vec<u8>> {
     Ok(header)
 }
 
-/// Returns the address of the client; `None` if the balancer speaks for itself.
+/// Returns the client's address, or `None` if the load balancer connects on its own behalf.
 fn client(header: &[u8]) -> io::Result<Option<SocketAddr>> {
-    let invalid = || io::Error::new(io::ErrorKind::InvalidData, "no header of the PROXY protocol");
+    let invalid = || io::Error::new(io::ErrorKind::InvalidData, "missing or invalid PROXY protocol header");
     if header.starts_with(VERSION_2) {
         let header = v2::Header::try_from(header).map_err(|_| invalid())?;
         return Ok(match header.addresses {
@@ -76,7 +75,7 @@ mod tests {
     use crate::Plain;
     use tokio::{io::AsyncWriteExt, net::TcpListener};
 
-    /// Returns the address of the peer and what it sent after the header; `None` if the header was refused.
+    /// Returns the peer's address and the bytes after the header, or `None` if the header was rejected.
     async fn accept(sent: &[u8]) -> Option<(String, Vec<u8>)> {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let mut client = TcpStream::connect(listener.local_addr().expect("bound")).await.expect("a listener");
@@ -91,7 +90,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_balancer_says_who_the_client_is() {
+    async fn the_proxy_header_provides_the_client_address() {
         let version_2 = |command: u8, family: u8, addresses: &[u8]| {
             let length = u16::try_from(addresses.len()).expect("short").to_be_bytes();
             [VERSION_2, &[command, family][..], &length, addresses, b"rest"].concat()

@@ -1,4 +1,4 @@
-//! Limits of requests per second, for sources, requestingEntities and tenants.
+//! Request rate limits for sources, requestingEntities and tenants.
 
 mod buckets;
 
@@ -9,20 +9,21 @@ use banyan_metrics::Counter;
 use banyan_model::{Entity, ResponsePrimitive, Scl, StatusCode, Uri};
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-/// Limits of requests per second; twice as many are accepted at once. 0, the default, disables a limit, since only the
-/// operator knows how many honest clients send.
+/// Limits in requests per second, with bursts of twice as many. The default, 0, disables a limit, because only the
+/// operator knows the rate of legitimate clients.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct PerSecond {
     /// For a source: an IPv4 address or an IPv6 /64.
     pub source: u32,
     /// For a requestingEntity.
     pub identity: u32,
-    /// For a tenant: the SCL or application registered here that the requestingEntity is or belongs to; for others,
-    /// everything under the same authority.
+    /// For a tenant: the locally registered SCL or application that the requestingEntity is or belongs to. Other
+    /// entities are grouped by URI authority.
     pub tenant: u32,
 }
 
-/// Extension of an HTTP request that the edge makes itself to deliver a notification. No rate limit applies to it.
+/// An HTTP request extension that marks the edge's own requests for delivering notifications. They are exempt from rate
+/// limits.
 #[derive(Clone, Copy, Debug)]
 pub struct Unmetered;
 
@@ -35,7 +36,7 @@ pub struct RequestRates {
 }
 
 impl RequestRates {
-    /// Creates counters that have seen no request.
+    /// Creates the rate limiters with full buckets.
     pub fn new(limits: PerSecond) -> RequestRates {
         let PerSecond { source, identity, tenant } = limits;
         RequestRates {
@@ -45,18 +46,18 @@ impl RequestRates {
         }
     }
 
-    /// Counts a request of a source.
+    /// Counts a request from a peer's source.
     ///
     /// # Errors
-    /// It is above the limit; the answer says how long to wait.
+    /// The source exceeds its limit. The response specifies how long to wait.
     pub fn by_source(&self, peer: &Peer, refused: &RefusalCounters) -> Result<(), Box<ResponsePrimitive>> {
         self.by_address(peer.address, refused)
     }
 
-    /// Counts a request of the source that has this address.
+    /// Counts a request from the source of this address.
     ///
     /// # Errors
-    /// It is above the limit; the response says how long to wait.
+    /// The source exceeds its limit. The response specifies how long to wait.
     pub fn by_address(
         &self,
         address: SocketAddr,
@@ -67,10 +68,11 @@ impl RequestRates {
         rates.take(source).map_err(|wait| too_many(&refused.of_source, "source", wait))
     }
 
-    /// Counts a request of an entity and its tenant. `payer` returns the entity and is called only if there is a limit.
+    /// Counts a request from an entity and its tenant. `payer` returns the entity, and is called only if there is a
+    /// limit.
     ///
     /// # Errors
-    /// It is above their limits; the answer says how long to wait.
+    /// The entity or its tenant exceeds its limit. The response specifies how long to wait.
     pub fn by_entity(
         &self,
         scl: &Scl,
@@ -91,7 +93,8 @@ impl RequestRates {
     }
 }
 
-/// Returns the SCL or application registered here that an entity is or belongs to; for any other entity its authority.
+/// Returns the locally registered SCL or application that an entity is or belongs to. For any other entity, returns its
+/// URI authority.
 pub fn tenant<'a>(scl: &Scl, entity: &'a Entity) -> &'a str {
     let entity = entity.0.as_str();
     let (below, segments) = match entity.strip_prefix(scl.base.as_str()) {
@@ -105,7 +108,7 @@ pub fn tenant<'a>(scl: &Scl, entity: &'a Entity) -> &'a str {
 fn too_many(counter: &Counter, who: &str, wait: Duration) -> Box<ResponsePrimitive> {
     counter.inc();
     Box::new(ResponsePrimitive {
-        info: format!("{who}: more requests a second than it may make"),
+        info: format!("{who}: request rate limit exceeded"),
         retry_after_ms: Some(u32::try_from(wait.as_millis()).unwrap_or(u32::MAX).max(1)),
         ..ResponsePrimitive::status(StatusCode::ServiceUnavailable)
     })
@@ -116,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_tenant_is_what_is_registered_here_or_an_authority() {
+    fn a_tenant_is_a_registered_scl_or_application_or_an_authority() {
         let scl = Scl {
             id: "nscl".to_owned(),
             base: "/m2m".to_owned(),

@@ -1,21 +1,21 @@
-//! Counters of connections and requests that the limits of listeners and of the mapping refused.
+//! Counters for the connections and requests that the limits of the listeners and the protocol mapping have rejected.
 
 banyan_metrics::counters! {
-    /// Refused connections and requests, by the name of the limit in the settings.
+    /// Rejected connections and requests, labeled with the name of the limit's setting.
     pub struct RefusalCounters {
-        /// Connections of a source above its limit.
+        /// Connections above the per-source limit.
         connections = "source_connections_max",
-        /// Connections of a source that have not sent a complete head yet, above their limit.
+        /// Connections above the per-source limit for those that have not sent a complete request head yet.
         half_open = "source_half_open_max",
-        /// Connections above the limit for handshakes.
+        /// Connections above the handshake rate limit.
         handshakes = "handshakes_per_second",
-        /// Requests of a source above its limit.
+        /// Requests above the per-source rate limit.
         of_source = "source_requests_per_second",
-        /// Requests of a requestingEntity above its limit.
+        /// Requests above the rate limit of their requestingEntity.
         of_identity = "identity_requests_per_second",
-        /// Requests of a tenant above its limit.
+        /// Requests above the rate limit of their tenant.
         of_tenant = "tenant_requests_per_second",
-        /// Requests whose body exceeded the memory for all bodies.
+        /// Requests whose body exceeded the shared memory budget.
         bodies = "bodies_bytes_max",
     }
 }

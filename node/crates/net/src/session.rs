@@ -1,7 +1,7 @@
-//! Session of a secure channel on mId, whichever library did the handshake (TS 102 690 clause 8).
+//! The session of a secure mId channel, independent of the TLS library (TS 102 690 clause 8).
 //!
-//! The channel proves the M2M node; the record of its key names the SCL. Users of a session need not know how the
-//! handshake worked.
+//! The channel authenticates the M2M node, and the key record specifies the SCL. Users of a session need not know how
+//! the handshake worked.
 
 use banyan_model::{
     Timestamp,
@@ -17,24 +17,24 @@ use std::{
 use tokio::sync::watch;
 use zeroize::Zeroizing;
 
-/// A secret of 32 octets, wiped when it is dropped and hidden in debug output.
+/// A 32-byte secret that is zeroized on drop and hidden in debug output.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Key(Zeroizing<[u8; KEY_OCTETS]>);
 
 impl Key {
-    /// Creates a key from its octets.
+    /// Creates a key from its bytes.
     pub fn new(secret: [u8; KEY_OCTETS]) -> Key {
         Key(Zeroizing::new(secret))
     }
 
-    /// Creates a key from a slice; `None` unless it has 32 octets.
+    /// Creates a key from a slice. Returns `None` unless the slice has 32 bytes.
     pub fn from_slice(secret: &[u8]) -> Option<Key> {
         let mut key = Key::new([0; KEY_OCTETS]);
         (secret.len() == KEY_OCTETS).then(|| key.0.copy_from_slice(secret))?;
         Some(key)
     }
 
-    /// Returns the octets.
+    /// Returns the secret bytes.
     pub fn expose(&self) -> &[u8; KEY_OCTETS] {
         &self.0
     }
@@ -51,20 +51,20 @@ impl fmt::Debug for Key {
 pub struct Session {
     /// The gateway or device (D/G M2M Node) at the other end.
     pub node: M2mNodeId,
-    /// The key with which the node proved its identity.
+    /// The key with which the node authenticated.
     pub key: KeyRef,
-    /// 32 octets of the TLS exporter (RFC 5705) under the listener's label, without a context: Kmr on the bootstrap
+    /// 32 bytes from the TLS exporter (RFC 5705) with the listener's label and no context: Kmr on the bootstrap
     /// listener (`EXPORTER-ETSI-TC-M2M-Bootstrap`), Kmc on the others (`EXPORTER-ETSI-TC-M2M-Connection`).
     pub exporter: Key,
     /// Time when the key expires, and the session with it.
     pub expires: Timestamp,
-    /// Becomes true when the key is revoked or the session ends for another reason: the connection is then closed at
-    /// once.
+    /// Becomes true when the key is revoked or the session is terminated for another reason. The connection is then
+    /// closed immediately.
     pub closed: watch::Receiver<bool>,
     /// sclId in the key record at the time of the handshake.
     known_scl: Option<String>,
     connection: OnceLock<(Connection, Option<String>)>,
-    /// True while the one root key or service connection of this channel is being created.
+    /// True while this channel's only root key or service connection is being created.
     is_creating: AtomicBool,
 }
 
@@ -90,15 +90,15 @@ impl Session {
         Session { node, key, exporter, expires, closed, known_scl: scl, connection, is_creating }
     }
 
-    /// Returns the sclId that the latest key record allows to this node; `None` during bootstrap.
+    /// Returns the sclId that the latest key record allows for this node; `None` during bootstrap.
     pub fn scl(&self) -> Option<&str> {
         let scl = self.connection.get().and_then(|(_, scl)| scl.as_deref());
         scl.or(self.known_scl.as_deref())
     }
 
-    /// Begins to create the one root key or service connection that a channel can have, since its exporter gives one
-    /// key. `None` if it exists or is being created. If [`CreationGuard`] is dropped before [`CreationGuard::made`], the creation can
-    /// begin again.
+    /// Starts creating the channel's root key or service connection. A channel can have only one, because its exporter
+    /// yields one key. Returns `None` if one exists or is being created. If the [`CreationGuard`] is dropped before
+    /// [`CreationGuard::made`], the creation can be retried.
     pub fn make(&self) -> Option<CreationGuard<'_>> {
         let may_begin = self.connection.get().is_none() && !self.is_creating.swap(true, Ordering::AcqRel);
         may_begin.then_some(CreationGuard(Some(self)))
@@ -109,8 +109,8 @@ impl Session {
         self.connection.get().map(|(connection, _)| *connection)
     }
 
-    /// Assigns the service connection that was set up on this channel, and its SCL. Returns false if it had one
-    /// already.
+    /// Assigns the service connection that was set up on this channel, and its SCL. Returns false if the channel
+    /// already has one.
     pub fn connected(&self, connection: Connection, scl: String) -> bool {
         self.connection.set((connection, Some(scl))).is_ok()
     }
@@ -121,7 +121,7 @@ impl Session {
 pub struct CreationGuard<'a>(Option<&'a Session>);
 
 impl CreationGuard<'_> {
-    /// Completes the creation; there can be no other.
+    /// Completes the creation and prevents any further one.
     pub fn made(mut self) {
         self.0 = None;
     }
@@ -135,12 +135,12 @@ impl Drop for CreationGuard<'_> {
     }
 }
 
-/// Owner of a key, as the look-up returns it.
+/// The owner of a key, as returned by the lookup.
 #[derive(Clone, Debug)]
 pub struct KeyOwner {
     /// See [`Session::node`].
     pub node: M2mNodeId,
-    /// sclId that the key record allows to this node, if it has one.
+    /// The sclId that the key record allows for this node, if any.
     pub scl: Option<String>,
     /// See [`Session::key`].
     pub key: KeyRef,

@@ -1,7 +1,7 @@
-//! Sources of connections, and the number of connections that one source may hold.
+//! Connection sources and per-source connection limits.
 //!
-//! A source is what one subscriber of a network typically has: an IPv4 address or an IPv6 /64. The table has only
-//! sources of live connections, so their number limits it.
+//! A source is the address range of a typical network subscriber: an IPv4 address or an IPv6 /64. The table contains
+//! only sources with open connections, so the number of connections bounds its size.
 
 use parking_lot::Mutex;
 use std::{
@@ -37,11 +37,11 @@ impl Source {
     }
 }
 
-/// Counts of connections by source.
+/// Connection counts by source.
 #[derive(Clone, Debug)]
 pub(crate) struct SourceLimit {
     counts: Arc<Mutex<HashMap<Source, usize>>>,
-    /// Limit for one source; 0 disables it.
+    /// Per-source limit; 0 disables it.
     connections_max: usize,
 }
 
@@ -54,7 +54,7 @@ impl SourceLimit {
         SourceLimit { counts: Arc::default(), connections_max }
     }
 
-    /// Counts one more; `None` if the source has reached its limit.
+    /// Counts a new connection. Returns `None` if the source has reached its limit.
     pub(crate) fn take(&self, source: Source) -> Option<SourcePermit> {
         if self.connections_max == 0 {
             return Some(SourcePermit(None));
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn a_source_is_what_a_subscriber_has() {
+    fn a_source_is_an_ipv4_address_or_an_ipv6_prefix() {
         assert_ne!(of("10.0.0.1"), of("10.0.0.2"));
         assert_eq!(of("10.0.0.1").network(), of("10.0.0.2").network());
         assert_ne!(of("10.0.0.1").network(), of("10.0.1.1").network());
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_dropped_counts_no_more() {
+    fn dropping_a_permit_releases_its_count() {
         let held = SourceLimit::new(2);
         let one = held.take(of("10.0.0.1"));
         let two = held.take(of("10.0.0.1"));

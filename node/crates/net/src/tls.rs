@@ -1,4 +1,5 @@
-//! TLS by rustls, from PEM files, and by OpenSSL for old devices. Every error names the file concerned.
+//! TLS configuration from PEM files, with rustls, or with OpenSSL for legacy devices. Every error names the affected
+//! file.
 
 pub mod certificate;
 mod certificate_channel;
@@ -38,14 +39,13 @@ pub struct KeyFiles {
     pub key: PathBuf,
 }
 
-/// Files that decide which clients a server accepts: those with a certificate of one of these roots that is not
-/// revoked.
+/// Files that determine which clients a server accepts: those with an unrevoked certificate from one of these roots.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClientFiles {
     /// The roots, PEM.
     pub roots: PathBuf,
-    /// Revocation lists (RFC 5280), PEM. If given, every issuer in a client's chain must have a list here: a
-    /// certificate with unknown status is refused. A list past its nextUpdate still counts.
+    /// Revocation lists (RFC 5280), PEM. If set, every issuer in a client's chain must have a list here, because a
+    /// certificate with unknown status is rejected. A list past its nextUpdate is still used.
     pub revoked: Option<PathBuf>,
 }
 
@@ -59,43 +59,43 @@ pub enum TlsError {
         #[source]
         source: pem::Error,
     },
-    #[error("no certificate in {}", file.display())]
+    #[error("no certificate found in {}", file.display())]
     NoCertificate { file: PathBuf },
-    #[error("no revocation list in {}", file.display())]
+    #[error("no revocation list found in {}", file.display())]
     NoRevocationList { file: PathBuf },
-    #[error("this machine trusts no public CA: install its ca-certificates")]
+    #[error("no trusted root certificates found on this machine; install the ca-certificates package")]
     NoPublicRoots,
-    #[error("a certificate in {} cannot be read", file.display())]
+    #[error("failed to parse a certificate in {}", file.display())]
     Unreadable {
         file: PathBuf,
         #[source]
         source: certificate::CertificateError,
     },
-    #[error("a certificate in {} cannot be trusted as a root", file.display())]
+    #[error("a certificate in {} is not a valid root certificate", file.display())]
     Root {
         file: PathBuf,
         #[source]
         source: rustls::Error,
     },
-    #[error("{} and {} do not make an identity", certificate.display(), key.display())]
+    #[error("{} and {} are not a valid certificate and key pair", certificate.display(), key.display())]
     Identity {
         certificate: PathBuf,
         key: PathBuf,
         #[source]
         source: rustls::Error,
     },
-    #[error("the roots of {} and their revocation lists make no client verifier", roots.display())]
+    #[error("failed to set up client verification from {} and the revocation lists", roots.display())]
     Verifier {
         roots: PathBuf,
         #[source]
         source: rustls::server::VerifierBuilderError,
     },
-    #[error("TLS parameters")]
+    #[error("invalid TLS parameters")]
     Parameters(#[source] rustls::Error),
 }
 
-/// Returns the server's configuration for HTTP and MQTT (ALPN h2, http/1.1 and mqtt). With `clients`, a client must have a
-/// certificate; its rights depend on its identity.
+/// Returns the server configuration for HTTP and MQTT (ALPN h2, http/1.1 and mqtt). With `clients`, a client must
+/// present a certificate, and its permissions depend on its identity.
 pub fn server(files: &KeyFiles, clients: Option<&ClientFiles>) -> Result<Arc<ServerConfig>, TlsError> {
     server_for(files, clients, ClientAuth::Required)
 }
@@ -126,15 +126,15 @@ fn server_for(
     Ok(Arc::new(config))
 }
 
-/// Returns the client's configuration for HTTP/1.1: it trusts the roots of one file and sends `identity` when asked.
+/// Returns an HTTP/1.1 client configuration that trusts the roots in one file and presents `identity` on request.
 pub fn client(trusted: &Path, identity: Option<&KeyFiles>) -> Result<Arc<ClientConfig>, TlsError> {
     client_of(roots(trusted)?, identity)
 }
 
-/// Returns the client's configuration for HTTP/1.1 to servers of the internet: it trusts the roots of this machine.
+/// Returns an HTTP/1.1 client configuration for public servers, which trusts the system's root certificates.
 pub fn public_client(identity: Option<&KeyFiles>) -> Result<Arc<ClientConfig>, TlsError> {
     let mut store = RootCertStore::empty();
-    // Some machines have roots that are no valid certificates any more.
+    // Some systems have roots that are no longer valid certificates.
     store.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     if store.is_empty() { Err(TlsError::NoPublicRoots) } else { client_of(store, identity) }
 }
@@ -154,7 +154,7 @@ fn client_of(trusted: RootCertStore, identity: Option<&KeyFiles>) -> Result<Arc<
     Ok(Arc::new(config))
 }
 
-/// Returns true if a handshake failed because the peer has no version or cipher suite that is accepted here.
+/// Returns true if a handshake failed because the peers have no protocol version or cipher suite in common.
 pub fn has_nothing_in_common(failure: &io::Error) -> bool {
     let Some(cause) = failure.get_ref() else { return false };
     if let Some(cause) = cause.downcast_ref::<rustls::Error>() {
@@ -165,7 +165,7 @@ pub fn has_nothing_in_common(failure: &io::Error) -> bool {
     reasons.any(|error| matches!(error.reason(), Some("no shared cipher" | "unsupported protocol")))
 }
 
-/// Returns the check of the clients' certificates.
+/// Returns the verifier for client certificates.
 fn verifier(files: &ClientFiles, auth: ClientAuth) -> Result<Arc<dyn ClientCertVerifier>, TlsError> {
     let roots = Arc::new(roots(&files.roots)?);
     let revoked = files.revoked.as_deref().map(revocation_lists).transpose()?;

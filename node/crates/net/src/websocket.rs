@@ -1,6 +1,6 @@
-//! WebSockets (RFC 6455) as streams of octets, for protocols that have packets of their own.
+//! WebSockets (RFC 6455) as byte streams, for protocols that have their own framing.
 //!
-//! A frame is taken apart as it arrives, so a peer has no more memory here than over TCP.
+//! Frames are decoded incrementally, so a peer can use no more memory here than over TCP.
 
 mod decoder;
 mod handshake;
@@ -21,7 +21,7 @@ use tungstenite::protocol::frame::{
     coding::{CloseCode, Control, Data, OpCode},
 };
 
-/// Longest payload that is sent in one frame.
+/// Maximum payload of an outgoing frame.
 const PAYLOAD_MAX: usize = 16 << 10;
 
 /// An open WebSocket. One task reads and writes it.
@@ -31,7 +31,7 @@ pub struct WebSocket<S = Box<dyn Stream>> {
     decoder: Decoder,
     /// Frames that are being sent.
     output: BytesMut,
-    /// True once the last frame is among them.
+    /// True once the close frame has been queued.
     is_closed: bool,
 }
 
@@ -63,7 +63,7 @@ impl<S: Stream> WebSocket<S> {
 /// Appends a frame.
 fn frame(opcode: OpCode, payload: &[u8], output: &mut BytesMut) {
     let header = FrameHeader { opcode, ..FrameHeader::default() };
-    header.format(payload.len() as u64, &mut output.writer()).expect("memory takes all octets");
+    header.format(payload.len() as u64, &mut output.writer()).expect("writing to a memory buffer cannot fail");
     output.extend_from_slice(payload);
 }
 
@@ -76,7 +76,7 @@ impl<S: Stream> AsyncRead for WebSocket<S> {
         let this = self.get_mut();
         let begin = buffer.filled().len();
         while !this.decoder.is_closed() {
-            // Answers to the peer's pings go out even if nothing else does.
+            // Pongs must be sent even if the application writes nothing.
             if let Poll::Ready(Err(failure)) = this.poll_send(context) {
                 return Poll::Ready(Err(failure));
             }
@@ -110,7 +110,7 @@ impl<S: Stream> AsyncWrite for WebSocket<S> {
         }
         let payload = &octets[..octets.len().min(PAYLOAD_MAX)];
         frame(OpCode::Data(Data::Binary), payload, &mut this.output);
-        // What does not go out now goes with the next octets, or when the stream is flushed.
+        // Unsent bytes go out with the next write or flush.
         if let Poll::Ready(Err(failure)) = this.poll_send(context) {
             return Poll::Ready(Err(failure));
         }
@@ -137,7 +137,7 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
 
     #[tokio::test]
-    async fn octets_go_both_ways_through_a_narrow_stream() {
+    async fn bytes_flow_in_both_directions_through_a_small_buffer() {
         let (mut peer, stream) = duplex(100);
         let mut socket = WebSocket::new(stream);
         let sent: Vec<u8> = (0..PAYLOAD_MAX + 10).map(|octet| octet as u8).collect();
@@ -146,7 +146,7 @@ mod tests {
             while received.len() < sent.len() {
                 let mut first = [0; 4];
                 peer.read_exact(&mut first).await.unwrap();
-                // Two octets have the length of a long frame; a short one has its payload there.
+                // In a long frame, the next two bytes are the length; in a short frame, they are payload.
                 let length = match first[1] {
                     126 => usize::from(u16::from_be_bytes([first[2], first[3]])),
                     length => usize::from(length) - 2,
@@ -167,7 +167,7 @@ mod tests {
         let (received, ()) = tokio::join!(reading, writing);
         assert!(received == sent);
 
-        // A ping, its answer, a value in two frames, and the end.
+        // A ping, a message in two frames, and a close frame.
         peer.write_all(&[0x89, 0x81, 0, 0, 0, 0, 7]).await.unwrap();
         peer.write_all(&[0x02, 0x81, 1, 0, 0, 0, 1 ^ b'a']).await.unwrap();
         peer.write_all(&[0x80, 0x82, 0, 1, 0, 0, b'b', 1 ^ b'c', 0x88, 0x80, 0, 0, 0, 0]).await.unwrap();

@@ -1,5 +1,5 @@
-//! Stream below OpenSSL that scans the plaintext part of the client's handshake and holds back octets with a PSK
-//! identity until its key is there.
+//! A stream below OpenSSL that scans the plaintext part of the client's handshake, and holds back the bytes that
+//! contain a PSK identity until its key has been looked up.
 
 use super::scan::{PskIdentities, Scan};
 use std::{
@@ -10,9 +10,9 @@ use std::{
 };
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// Limit of octets that a client may send during its handshake.
+/// Maximum number of bytes that a client may send during its handshake.
 const HANDSHAKE_OCTETS_MAX: usize = 64 << 10;
-/// Size of one read, which a whole handshake usually fits.
+/// Size of one read, which usually holds a whole handshake.
 const PIECE: usize = 4 << 10;
 
 /// A stream that is scanned until [`Gate::open`].
@@ -21,12 +21,12 @@ pub(super) struct Gate<S> {
     inner: S,
     /// `None` once the gate is open.
     scan: Option<Scan>,
-    /// Octets that were read and not all passed on.
+    /// Bytes that have been read but not yet fully passed to OpenSSL.
     buffer: Vec<u8>,
     passed_on: usize,
     octets: usize,
     identities: VecDeque<PskIdentities>,
-    /// The alert that ends the handshake, held back until its time.
+    /// The fatal alert of a failed handshake, held back until it is due.
     alert: Vec<u8>,
 }
 
@@ -38,7 +38,7 @@ impl<S> Gate<S> {
         Gate { inner, scan: Some(Scan::default()), buffer, passed_on: 0, octets: 0, identities, alert }
     }
 
-    /// Returns the next identities that block the stream. After the last ones were taken, reading continues.
+    /// Returns the next identities that block the stream. Reading resumes once all have been taken.
     pub(super) fn next_identities(&mut self) -> Option<PskIdentities> {
         self.identities.pop_front()
     }
@@ -49,7 +49,7 @@ impl<S> Gate<S> {
         (!alert.is_empty()).then_some((&mut self.inner, alert))
     }
 
-    /// Ends the scan after the handshake.
+    /// Stops scanning after the handshake.
     pub(super) fn open(&mut self) {
         self.scan = None;
     }
@@ -100,7 +100,7 @@ fn is_fatal(record: &[u8]) -> bool {
 }
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for Gate<S> {
-    /// Holds back the alert that ends a handshake, since its timing would reveal when OpenSSL gave up.
+    /// Holds back the fatal alert of a handshake, because its timing would reveal when OpenSSL failed.
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,

@@ -1,8 +1,8 @@
 //! The server side of TLS-PSK.
 //!
-//! If a peer sends several identities (TLS 1.3), the first known one counts. If none is known, the first one gets a
-//! stand-in key, derived from it and a secret of this process. The handshake then fails exactly as with a wrong key,
-//! with the same alerts and timing, so that nobody can find out which nodes exist.
+//! If a peer sends several identities (TLS 1.3), the first known one is used. If none is known, the first identity gets
+//! a dummy key, derived from the identity and a per-process secret. The handshake then fails exactly as with a wrong
+//! key, with the same alerts and timing, so that a peer cannot enumerate the nodes.
 
 use super::{
     KeyLookup,
@@ -38,11 +38,11 @@ use tokio::{
 use tokio_openssl::SslStream;
 use tracing::debug;
 
-/// Minimum time until a failed handshake is answered: well above the duration of a look-up, and short enough for an
-/// honest peer with a mistyped key.
+/// Minimum delay before the alert of a failed handshake: well above the duration of a lookup, and short enough for a
+/// legitimate peer with a mistyped key.
 const FAILED_AFTER: Duration = Duration::from_millis(50);
 
-/// Options of the server.
+/// Server options.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct PskConfig {
     /// Accepts [`LEGACY_SUITE`] from peers that support nothing better. Default: no.
@@ -57,18 +57,18 @@ pub struct Psk<L> {
     stand_in: hmac::Key,
 }
 
-/// Results of the look-ups of one handshake, read by OpenSSL's callback.
+/// The lookup results of one handshake, read by OpenSSL's callback.
 #[derive(Default)]
 struct Answers {
     answers: Vec<Answer>,
-    /// Index of the answer that OpenSSL used.
+    /// Index of the result that OpenSSL used.
     used_index: Option<usize>,
 }
 
 struct Answer {
     identity: Vec<u8>,
     key: Key,
-    /// `None` if the key is a stand-in.
+    /// `None` for a dummy key.
     owner: Option<KeyOwner>,
 }
 
@@ -78,8 +78,7 @@ enum Step {
 }
 
 impl<L: KeyLookup> Psk<L> {
-    /// Creates the channel of a listener. The peer waits for its look-up, within the server's time limit for
-    /// handshakes.
+    /// Creates the channel for a listener. Key lookups count toward the server's handshake timeout.
     ///
     /// # Errors
     /// [`PskError`].
@@ -124,13 +123,13 @@ impl<L: KeyLookup> Psk<L> {
         stream.get_mut().open();
         // There are no certificates, so a successful handshake used a key, and the peer can only have a known one.
         let owner =
-            answers.lock().take_owner().ok_or_else(|| io::Error::other("handshake without a known key"))?;
+            answers.lock().take_owner().ok_or_else(|| io::Error::other("handshake completed without a known key"))?;
         let session = Session::new(owner, export(stream.ssl())?);
         let peer = Peer { address, certificates: Vec::new(), secure: true, session: Some(Arc::new(session)) };
         Ok((Box::new(stream), peer))
     }
 
-    /// Looks up the first known identity; if none is known, returns the first one with a stand-in key.
+    /// Looks up the first known identity. If none is known, returns the first identity with a dummy key.
     async fn look_up(&self, identities: PskIdentities, peer: SocketAddr) -> Option<Answer> {
         // Always computed, so that an unknown identity takes no longer.
         let first = identities.first()?.clone();
@@ -156,7 +155,7 @@ impl<L> fmt::Debug for Psk<L> {
     }
 }
 
-/// Continues the handshake until it ends or the peer has sent identities.
+/// Drives the handshake until it finishes or the peer has sent identities.
 fn step(stream: &mut SslStream<Gate<TcpStream>>, context: &mut Context<'_>) -> Poll<io::Result<Step>> {
     let progress = Pin::new(&mut *stream).poll_accept(context);
     if let Some(identities) = stream.get_mut().next_identities() {
@@ -165,8 +164,8 @@ fn step(stream: &mut SslStream<Gate<TcpStream>>, context: &mut Context<'_>) -> P
     progress.map(|result| result.map(|()| Step::Done).map_err(handshake_error))
 }
 
-/// Sends the alert of a failed handshake. Its delay is a multiple of [`FAILED_AFTER`] from the time when the identity
-/// arrived, so that it does not reveal the duration of the look-up.
+/// Sends the alert of a failed handshake. The alert is delayed to a multiple of [`FAILED_AFTER`] after the identity
+/// arrived, so that it does not reveal the duration of the lookup.
 async fn send_alert(gate: &mut Gate<TcpStream>, identified_at: Option<Instant>) {
     let Some((socket, alert)) = gate.take_alert() else { return };
     if let Some(start) = identified_at {
@@ -175,13 +174,13 @@ async fn send_alert(gate: &mut Gate<TcpStream>, identified_at: Option<Instant>) 
     }
     // Errors do not matter: the peer may be gone.
     if let Err(gone) = socket.write_all(&alert).await {
-        debug!(%gone, "a peer did not wait for its alert");
+        debug!(%gone, "failed to send a TLS alert to a peer");
     }
 }
 
 impl Answers {
-    /// Writes the key of the identity that OpenSSL asks for and returns its length; 0 if the identity is not among the
-    /// answers.
+    /// Writes the key of the identity that OpenSSL requests, and returns its length, or 0 if the identity was not
+    /// looked up.
     fn write_key(&mut self, identity: &[u8], key: &mut [u8]) -> usize {
         let index = self.answers.iter().position(|answer| as_c_string(&answer.identity) == identity);
         let Some(secret) = index.map(|index| self.answers[index].key.expose()) else { return 0 };

@@ -17,7 +17,7 @@ use tokio_openssl::SslStream;
 pub struct ConnectorConfig {
     /// Offers TLS 1.3 in addition to 1.2. Default: yes.
     pub tls_1_3: bool,
-    /// Suites of TLS 1.2 by their OpenSSL names; if empty, only TLS 1.3 is offered. Default: [`SUITES`].
+    /// TLS 1.2 cipher suites by their OpenSSL names; if empty, only TLS 1.3 is offered. Default: [`SUITES`].
     pub suites: Vec<&'static str>,
 }
 
@@ -33,7 +33,7 @@ pub struct PskConnector {
     secret: Index<Ssl, SecretCell>,
 }
 
-/// Secret of one handshake; removed at its end.
+/// The secret of one handshake, cleared when the handshake finishes.
 type SecretCell = Arc<Mutex<Option<Secret>>>;
 
 struct Secret {
@@ -56,7 +56,7 @@ impl PskConnector {
         if !config.tls_1_3 {
             context.set_max_proto_version(Some(SslVersion::TLS1_2))?;
         }
-        // A server of TLS 1.3 may ignore the key and send a certificate, which must not be trusted.
+        // A TLS 1.3 server may ignore the key and send a certificate, which must not be trusted.
         context.set_verify(SslVerifyMode::PEER);
         context.set_psk_client_callback(move |ssl, _hint, identity, key| {
             let shared = ssl.ex_data(secret).map(|shared| shared.lock());
@@ -66,7 +66,8 @@ impl PskConnector {
         Ok(PskConnector { context: context.build(), secret })
     }
 
-    /// Sets up the channel and returns it with Kmc, which both sides derive from it. The caller limits the time.
+    /// Establishes the channel and returns it with Kmc, which both sides derive from it. The caller enforces the
+    /// timeout.
     ///
     /// # Errors
     /// `InvalidInput` if the identity is empty, too long or contains a zero, which OpenSSL cannot send. Other errors:
@@ -76,7 +77,7 @@ impl PskConnector {
         S: AsyncRead + AsyncWrite + Unpin,
     {
         if identity.is_empty() || identity.len() > IDENTITY_OCTETS_MAX || identity.contains(&0) {
-            return Err(io::Error::new(io::ErrorKind::InvalidInput, "no PSK identity that can be sent"));
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, "PSK identity is empty, too long or contains a NUL byte"));
         }
         let secret = Secret { identity: identity.to_vec(), key: key.clone() };
         let shared = Arc::new(Mutex::new(Some(secret)));

@@ -2,15 +2,15 @@
 //! TLS 1.3 (RFC 8446 4.2.11), in the ClientKeyExchange in TLS 1.2 (RFC 4279 2, RFC 5489 2; the identity comes first in
 //! both).
 //!
-//! The scan does not validate. At a malformed message it stops and reports no identity: OpenSSL reads the same octets
-//! afterwards and refuses them with the proper alert.
+//! The scan does not validate. It stops at a malformed message and reports no identity; OpenSSL then reads the same
+//! bytes and rejects them with the proper alert.
 //!
-//! Invariants: any octets in any pieces are read without panic; one handshake has identities twice at most (a hello of
-//! TLS 1.3, a key exchange of TLS 1.2), at most [`IDENTITIES_MAX`] each time.
+//! Invariants: no input causes a panic, however it is split. A handshake yields identities at most twice (a TLS 1.3
+//! ClientHello and a TLS 1.2 ClientKeyExchange), and at most [`IDENTITIES_MAX`] each time.
 
 use banyan_model::security::IDENTITY_OCTETS_MAX;
 
-/// Limit of identities in a ClientHello. If it has more, none is looked up and the handshake fails.
+/// Maximum number of identities in a ClientHello. With more, none is looked up and the handshake fails.
 pub(super) const IDENTITIES_MAX: usize = 8;
 
 const RECORD_HEADER: usize = 5;
@@ -24,15 +24,15 @@ const PRE_SHARED_KEY: u16 = 41;
 const SUPPORTED_VERSIONS: u16 = 43;
 const TLS_1_3: [u8; 2] = [3, 4];
 
-/// Identities of one message, in the peer's order, without empty and too long ones; at least one.
+/// The identities of one message in the peer's order, excluding empty and oversized ones. Never empty.
 pub(super) type PskIdentities = Vec<Vec<u8>>;
 
-/// Position in the client's octets.
+/// Parser state for the client's byte stream.
 #[derive(Debug, Default)]
 pub(super) struct Scan {
     header: Vec<u8>,
     kind: u8,
-    /// Octets that are missing of the current record.
+    /// Remaining bytes of the current record.
     left: usize,
     /// The incomplete handshake message.
     message: Vec<u8>,
@@ -41,7 +41,7 @@ pub(super) struct Scan {
 }
 
 impl Scan {
-    /// Scans further octets and returns the identities of the messages that they complete.
+    /// Scans more bytes, and returns the identities of the messages that they complete.
     pub(super) fn read(&mut self, mut octets: &[u8]) -> Vec<PskIdentities> {
         let mut identities = Vec::new();
         while !self.ended && !octets.is_empty() {
@@ -78,7 +78,7 @@ impl Scan {
             let end = 4 + u32::from_be_bytes([0, high, middle, low]) as usize;
             let Some(body) = self.message.get(4..end) else { return };
             match kind {
-                // A second hello answers a HelloRetryRequest and repeats the identities of the first.
+                // A second ClientHello responds to a HelloRetryRequest and repeats the identities of the first.
                 CLIENT_HELLO if self.hellos < 2 => {
                     self.hellos += 1;
                     if self.hellos == 1 {
@@ -144,7 +144,7 @@ fn usable(identities: Vec<&[u8]>) -> Option<PskIdentities> {
     (!identities.is_empty()).then_some(identities)
 }
 
-/// Splits parts off the front, with checked lengths.
+/// A bounds-checked reader for a byte slice.
 struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {

@@ -1,4 +1,4 @@
-//! Settings that both sides of TLS-PSK share: versions, suites, and disabled features of OpenSSL.
+//! Settings that both sides of TLS-PSK share: versions, cipher suites, and disabled OpenSSL features.
 
 use super::CONNECTION_LABEL;
 use crate::{session::Key, tls::openssl_context};
@@ -8,8 +8,8 @@ use openssl::{
 };
 use std::io;
 
-/// Suites of TLS 1.2 in the server's order. The first two have forward secrecy: a stolen key does not decrypt recorded
-/// traffic. The last one is the minimum that all devices support.
+/// TLS 1.2 cipher suites in the server's order of preference. The first two have forward secrecy: a stolen key does not
+/// decrypt recorded traffic. The last one is the minimum that all devices support.
 pub const SUITES: &[&str] = &[
     "ECDHE-PSK-CHACHA20-POLY1305",
     "ECDHE-PSK-AES128-CBC-SHA256",
@@ -18,9 +18,9 @@ pub const SUITES: &[&str] = &[
     "PSK-AES128-CCM8",
     "PSK-AES128-CBC-SHA256",
 ];
-/// Added to [`SUITES`] for peers that are older than RFC 5487.
+/// Added to [`SUITES`] for peers that predate RFC 5487.
 pub const LEGACY_SUITE: &str = "PSK-AES128-CBC-SHA";
-/// Suites of TLS 1.3. Their hash must be SHA-256, with which the key is used; the key exchange is ECDHE.
+/// TLS 1.3 cipher suites. Their hash must be SHA-256, to which the key is bound. The key exchange is ECDHE.
 pub const SUITES_1_3: &str = "TLS_AES_128_GCM_SHA256:TLS_CHACHA20_POLY1305_SHA256";
 
 const GROUPS: &str = "X25519:P-256:P-384";
@@ -28,7 +28,7 @@ const GROUPS: &str = "X25519:P-256:P-384";
 /// Failure to set up OpenSSL.
 #[derive(Debug, thiserror::Error)]
 pub enum PskError {
-    /// A suite is unknown, or there is no memory.
+    /// A cipher suite is unknown, or the process is out of memory.
     #[error("failed to set up TLS with pre-shared keys")]
     OpenSsl(#[from] ErrorStack),
 }
@@ -51,7 +51,7 @@ pub(super) fn context(method: SslMethod, suites: &[&str]) -> Result<SslContextBu
 /// Returns Kmc of a completed handshake.
 pub(super) fn export(ssl: &SslRef) -> io::Result<Key> {
     let mut secret = zeroize::Zeroizing::new([0; banyan_model::security::KEY_OCTETS]);
-    // In TLS 1.2 no context differs from an empty one.
+    // In TLS 1.2, an absent context differs from an empty one.
     ssl.export_keying_material(secret.as_mut(), CONNECTION_LABEL, None)?;
     Ok(Key::new(*secret))
 }

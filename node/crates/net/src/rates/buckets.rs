@@ -1,9 +1,9 @@
 //! Token buckets for any number of clients in a fixed amount of memory.
 //!
-//! A bucket is one number: the time at which it is full again (the generic cell rate algorithm). The table is an array
-//! of small sets, found by a keyed hash. In a full set the bucket that is full first is replaced, so a client's count
-//! may be forgotten but is never mixed up with another's. A request costs one short lock and a look at eight slots;
-//! nothing is swept.
+//! A bucket is one number: the time at which it is full again (the generic cell rate algorithm). The table is
+//! set-associative and indexed by a keyed hash. A full set evicts the bucket that refills first, so a client's count
+//! may be forgotten but is never mixed up with another client's. A request costs one short lock and a scan of eight
+//! slots, and there is no background cleanup.
 
 use parking_lot::Mutex;
 use std::{
@@ -23,7 +23,7 @@ struct Slot {
     full_at: u64,
 }
 
-/// Rate limits by client.
+/// Per-client rate limits.
 #[derive(Debug)]
 pub struct Rates {
     start: Instant,
@@ -31,14 +31,15 @@ pub struct Rates {
     sets: Box<[Mutex<[Slot; WAYS]>]>,
     /// Cost of one request, in nanoseconds.
     request_cost: u64,
-    /// Limit for the time until a bucket is full again, in nanoseconds.
+    /// Maximum time until a bucket is full again, in nanoseconds.
     burst: u64,
 }
 
 const SECOND: u64 = 1_000_000_000;
 
 impl Rates {
-    /// Limits each client to `per_second` requests, with twice as many at once. Returns `None` for 0: no limit.
+    /// Limits each client to `per_second` requests per second, with bursts of twice as many. Returns `None` for 0,
+    /// which means no limit.
     pub fn new(per_second: u32) -> Option<Rates> {
         let request_cost = SECOND.checked_div(u64::from(per_second))?.max(1);
         let sets = (0..SETS).map(|_| Mutex::default()).collect();
@@ -46,7 +47,7 @@ impl Rates {
         Some(Rates { start: Instant::now(), hasher: RandomState::new(), sets, request_cost, burst })
     }
 
-    /// Counts a request by `client`; `Err` has the time until it may ask again.
+    /// Counts a request from `client`. `Err` contains the time until the client may retry.
     pub fn take(&self, client: impl Hash) -> Result<(), Duration> {
         let now = u64::try_from(self.start.elapsed().as_nanos()).unwrap_or(u64::MAX);
         self.take_at(self.hasher.hash_one(client), now)
@@ -77,11 +78,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_asker_has_its_rate_and_twice_as_many_at_once() {
+    fn a_client_gets_its_rate_and_a_burst_of_twice_as_many() {
         let rates = Rates::new(10).unwrap();
         let ask = |tag, now_ms: u64| rates.take_at(tag, now_ms * 1_000_000).is_ok();
         assert_eq!((0..30).filter(|_| ask(1, 0)).count(), 20);
-        assert!(ask(2, 0), "another one is not held to account");
+        assert!(ask(2, 0), "another client is not affected");
         assert_eq!(rates.take_at(1, 0), Err(Duration::from_millis(100)));
         assert!(!ask(1, 99) && ask(1, 100) && !ask(1, 100));
         assert_eq!((0..100).filter(|n| ask(1, 1_000 + n * 10)).count(), 9 + 9);
@@ -89,12 +90,12 @@ mod tests {
     }
 
     #[test]
-    fn very_many_askers_cost_no_more_memory() {
+    fn memory_does_not_grow_with_the_number_of_clients() {
         let rates = Rates::new(1).unwrap();
         for tag in 1..200_000_u64 {
-            assert!(rates.take_at(tag, 1).is_ok(), "a new asker was refused");
+            assert!(rates.take_at(tag, 1).is_ok(), "a new client was rejected");
         }
-        // The busiest client of a set is forgotten last.
+        // The busiest client of a set is evicted last.
         assert!(rates.take_at(0, 1).is_ok() && rates.take_at(0, 1).is_ok());
         for other in 1..100 {
             assert!(rates.take_at(other * SETS as u64, 2).is_ok());
@@ -104,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn the_table_is_taken_by_many_threads() {
+    fn the_table_supports_concurrent_threads() {
         let rates = Rates::new(1_000_000).unwrap();
         let started = Instant::now();
         std::thread::scope(|scope| {

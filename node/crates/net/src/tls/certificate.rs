@@ -15,10 +15,10 @@ use x509_parser::{
 
 /// A verified certificate that cannot be parsed.
 #[derive(Debug, thiserror::Error)]
-#[error("the certificate cannot be read")]
+#[error("failed to parse the certificate")]
 pub struct CertificateError(#[source] X509Error);
 
-/// Returns the URIs of its subjectAltName, unchanged.
+/// Returns the URIs in the certificate's subjectAltName, unchanged.
 ///
 /// # Errors
 /// [`CertificateError`].
@@ -29,7 +29,7 @@ pub fn uris(certificate: &CertificateDer<'_>) -> Result<Vec<String>, Certificate
     })
 }
 
-/// Returns the DNS names of its subjectAltName, in lower case.
+/// Returns the DNS names in the certificate's subjectAltName, in lower case.
 ///
 /// # Errors
 /// [`CertificateError`].
@@ -40,7 +40,7 @@ pub fn dns_names(certificate: &CertificateDer<'_>) -> Result<Vec<String>, Certif
     })
 }
 
-/// Returns the commonName of its subject; `None` if there is none, or more than one, which would be ambiguous.
+/// Returns the subject's commonName, or `None` if there is none or more than one, which would be ambiguous.
 ///
 /// # Errors
 /// [`CertificateError`].
@@ -51,7 +51,7 @@ pub fn common_name(certificate: &CertificateDer<'_>) -> Result<Option<String>, C
     Ok(first.filter(|_| names.next().is_none()))
 }
 
-/// Returns its serialNumber, as the octets of the signed integer.
+/// Returns the certificate's serialNumber as the bytes of a signed integer.
 ///
 /// # Errors
 /// [`CertificateError`].
@@ -59,7 +59,7 @@ pub fn serial(certificate: &CertificateDer<'_>) -> Result<Vec<u8>, CertificateEr
     Ok(parse(certificate)?.raw_serial().to_vec())
 }
 
-/// Returns the time when it expires, in seconds since 1970.
+/// Returns the certificate's expiration time, in seconds since the Unix epoch.
 ///
 /// # Errors
 /// [`CertificateError`].
@@ -67,7 +67,7 @@ pub fn expires(certificate: &CertificateDer<'_>) -> Result<i64, CertificateError
     Ok(parse(certificate)?.validity().not_after.timestamp())
 }
 
-/// Reads a SHA-256 in hexadecimal digits, with or without colons; `None` if the text is something else.
+/// Parses a hexadecimal SHA-256 fingerprint, with or without colons. Returns `None` for any other text.
 pub fn fingerprint(text: &str) -> Option<[u8; 32]> {
     let digits = text.chars().filter(|c| *c != ':').map(|c| c.to_digit(16)?.try_into().ok());
     let digits: Vec<u8> = digits.collect::<Option<_>>()?;
@@ -75,14 +75,14 @@ pub fn fingerprint(text: &str) -> Option<[u8; 32]> {
     (digits.len() == 64).then(|| octets.try_into().ok()).flatten()
 }
 
-/// Returns its SHA-256, the same as `openssl x509 -fingerprint -sha256`.
+/// Returns the certificate's SHA-256 fingerprint, like `openssl x509 -fingerprint -sha256`.
 pub fn sha256(certificate: &CertificateDer<'_>) -> [u8; 32] {
     let mut octets = [0; 32];
     octets.copy_from_slice(digest::digest(&digest::SHA256, certificate).as_ref());
     octets
 }
 
-/// The issuer and the serial number, by which a revocation list names a certificate.
+/// The issuer and serial number, which identify a certificate in a revocation list.
 #[derive(PartialEq, Eq, Hash, Debug)]
 pub(super) struct CertificateId {
     issuer: Vec<u8>,
@@ -97,7 +97,7 @@ pub(super) fn id(certificate: &CertificateDer<'_>) -> Result<CertificateId, Cert
     })
 }
 
-/// Returns the certificates that a revocation list names.
+/// Returns the certificates in a revocation list.
 pub(super) fn revoked_by(
     list: &CertificateRevocationListDer<'_>,
 ) -> Result<Vec<CertificateId>, CertificateError> {
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_no_name_and_garbage_no_certificate() {
+    fn missing_names_are_empty_and_garbage_is_an_error() {
         let bare = made(|_| {});
         assert_eq!(uris(&bare).unwrap(), Vec::<String>::new());
         assert_eq!(common_name(&bare).unwrap(), None);

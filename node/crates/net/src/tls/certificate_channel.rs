@@ -1,9 +1,9 @@
-//! Sessions of mId by certificates (TS 102 690 clause 8): TLS with a client certificate that proves a node, and an
-//! exporter that derives a key.
+//! Certificate-based mId sessions (TS 102 690 clause 8): a TLS client certificate authenticates the node, and an
+//! exporter derives a key.
 //!
-//! In TLS 1.3 the client finishes its handshake, and exports a key, before the server has checked its certificate. So a
-//! session exists only after the server has finished, too, and no one else knows the key that a refused client
-//! exported.
+//! In TLS 1.3, the client finishes its handshake and exports a key before the server has checked its certificate. A
+//! session therefore exists only after the server has finished too, and only the client knows the key that it exported
+//! in a rejected handshake.
 
 use super::ReloadingTls;
 use crate::{
@@ -21,7 +21,7 @@ pub trait Owners: Send + Sync + 'static {
     /// Returns the owner, if this listener accepts it.
     ///
     /// # Errors
-    /// The reason for a refusal, for the log.
+    /// The reason for the rejection, which is logged.
     fn owner(&self, certificate: &CertificateDer<'_>) -> Result<KeyOwner, String>;
 }
 
@@ -33,7 +33,7 @@ pub struct CertificateChannel<O> {
 }
 
 impl<O: Owners> CertificateChannel<O> {
-    /// Creates the channel. `tls` must come from [`ReloadingTls::exporting`]; `label` is that of the exporter.
+    /// Creates the channel. `tls` must come from [`ReloadingTls::exporting`]; `label` is the exporter label.
     pub fn new(tls: ReloadingTls, label: &'static str, owners: O) -> CertificateChannel<O> {
         CertificateChannel { tls, label, owners }
     }
@@ -43,7 +43,7 @@ impl<O: Owners> CertificateChannel<O> {
         let stream = TlsAcceptor::from(self.tls.current()).accept(socket).await?;
         let connection = stream.get_ref().1;
         let certificates = connection.peer_certificates().unwrap_or_default();
-        let leaf = certificates.first().ok_or_else(|| io::Error::other("no certificate"))?;
+        let leaf = certificates.first().ok_or_else(|| io::Error::other("the client presented no certificate"))?;
         let owner = self.owners.owner(leaf).map_err(io::Error::other)?;
         let mut secret = Zeroizing::new([0_u8; banyan_model::security::KEY_OCTETS]);
         connection

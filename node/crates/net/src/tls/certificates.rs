@@ -1,11 +1,11 @@
-//! Metrics for a program's certificates: the time of expiry, and whether the files can be used. The files are read for
+//! Metrics for a process's certificates: their expiration time, and whether the files are usable. The files are read on
 //! each scrape.
 
 use super::{ClientFiles, KeyFiles, TlsError, certificate, certificates, server};
 use banyan_metrics::{Page, by};
 use std::{error::Error, fmt};
 
-/// The files with a program's own certificates, each with the name of its settings table.
+/// A process's own certificate files, each with the name of its settings table.
 #[derive(Clone, Default, Debug)]
 pub struct Certificates(Vec<(&'static str, KeyFiles, Option<ClientFiles>)>);
 
@@ -26,25 +26,25 @@ impl Certificates {
         let expiries = self.0.iter().map(|(settings, keys, clients)| {
             let expiry = expires(keys, clients.as_ref()).inspect_err(|failure| {
                 let error = failure as &dyn Error;
-                tracing::warn!(settings, error, "the files of a certificate cannot be used");
+                tracing::warn!(settings, error, "failed to load certificate files");
             });
             (*settings, expiry.ok())
         });
         let expiries: Vec<(&str, Option<i64>)> = expiries.collect();
         page.gauges(
             "certificate_usable",
-            "0: the files of the certificate cannot be used; what was read before is, as long as the program runs.",
+            "Whether the certificate files are usable. If 0, the last valid files stay in use until a restart.",
             by("settings", expiries.iter().map(|(settings, expiry)| (*settings, u64::from(expiry.is_some())))),
         )?;
         page.gauges(
             "certificate_expiry_time_seconds",
-            "When the certificate, or one of its chain, expires, since 1970.",
+            "Earliest expiration time in the certificate chain, in seconds since the Unix epoch.",
             by("settings", expiries.iter().filter_map(|(settings, expiry)| Some((*settings, (*expiry)?)))),
         )
     }
 }
 
-/// Returns the time when the first certificate of a chain expires, in seconds since 1970.
+/// Returns the earliest expiration time in a certificate chain, in seconds since the Unix epoch.
 fn expires(keys: &KeyFiles, clients: Option<&ClientFiles>) -> Result<i64, TlsError> {
     // Check the files as a listener would.
     server(keys, clients)?;

@@ -1,8 +1,8 @@
 //! TLS for devices that cannot be updated (decision 62).
 //!
-//! `TLS_RSA_WITH_AES_128_CBC_SHA` is the one suite that every device with TLS 1.2 must have, and some have no other. rustls has
-//! none without ECDHE and GCM or ChaCha20, so OpenSSL does the handshake here. Which certificates clients may have is decided by
-//! the same code as elsewhere: OpenSSL checks only that the client has the key.
+//! `TLS_RSA_WITH_AES_128_CBC_SHA` is the only cipher suite that every TLS 1.2 device must support, and some support no
+//! other. rustls supports only ECDHE with GCM or ChaCha20, so OpenSSL performs the handshake here. Client certificates
+//! are verified by the same code as on other listeners; OpenSSL checks only that the client has the private key.
 
 use super::{
     ClientAuth, ClientFiles, KeyFiles, TlsError, openssl_context, reloading::ReloadingFiles, server,
@@ -22,15 +22,15 @@ use std::{io, net::SocketAddr, pin::Pin, sync::Arc};
 use tokio::net::TcpStream;
 use tokio_openssl::SslStream;
 
-/// Suites of TLS 1.2 in the server's order: first those that rustls has, too, then others with ECDHE, which keep recorded
-/// traffic secret after the theft of a key, and last those that devices must have.
+/// TLS 1.2 cipher suites in the server's order of preference: first those that rustls also supports, then others with
+/// ECDHE for forward secrecy, and last those that devices are required to support.
 const SUITES: &str = "ECDHE-ECDSA-AES128-GCM-SHA256:ECDHE-RSA-AES128-GCM-SHA256:ECDHE-ECDSA-AES256-GCM-SHA384:\
     ECDHE-RSA-AES256-GCM-SHA384:ECDHE-ECDSA-CHACHA20-POLY1305:ECDHE-RSA-CHACHA20-POLY1305:\
     ECDHE-ECDSA-AES128-SHA256:ECDHE-RSA-AES128-SHA256:ECDHE-ECDSA-AES128-SHA:ECDHE-RSA-AES128-SHA:\
     ECDHE-ECDSA-AES256-SHA:ECDHE-RSA-AES256-SHA:\
     AES128-GCM-SHA256:AES256-GCM-SHA384:AES128-SHA256:AES256-SHA256:AES128-SHA:AES256-SHA";
 
-/// The HTTPS channel of [`ReloadingTls`](super::ReloadingTls) with older suites of TLS 1.2.
+/// The HTTPS channel of [`ReloadingTls`](super::ReloadingTls) with legacy TLS 1.2 cipher suites.
 #[derive(Debug)]
 pub struct OldSuites(Arc<ReloadingFiles<Server>>);
 
@@ -79,7 +79,7 @@ impl OldSuites {
             && (verifier.client_auth_mandatory() || !certificates.is_empty())
         {
             let (leaf, further) =
-                certificates.split_first().ok_or_else(|| io::Error::other("no certificate"))?;
+                certificates.split_first().ok_or_else(|| io::Error::other("the client presented no certificate"))?;
             verifier.verify_client_cert(leaf, further, UnixTime::now()).map_err(io::Error::other)?;
         }
         let stream = revocations.guard(stream, &certificates)?;
@@ -107,9 +107,9 @@ fn context(
     clients: Option<&ClientFiles>,
     auth: ClientAuth,
 ) -> Result<SslContext, ErrorStack> {
-    // It has no resumption, so every client shows its certificate, which may have been revoked.
+    // The context disables resumption, so every client presents its certificate, which may have been revoked.
     let mut context = openssl_context::context(SslMethod::tls_server())?;
-    // A distribution may have a higher level for all programs, at which these suites or their hashes are refused.
+    // A distribution may set a higher system-wide level, which would reject these suites or their hashes.
     context.set_security_level(1);
     context.set_cipher_list(SUITES)?;
     context.set_certificate_chain_file(&keys.certificate)?;
@@ -153,7 +153,7 @@ mod tests {
         KeyFiles { certificate, key }
     }
 
-    /// Lets a client with these suites connect. Returns the server's result and the certificate that the client saw.
+    /// Connects a client with these cipher suites. Returns the server's result and the certificate that the client saw.
     async fn connect(
         channel: &dyn Channel,
         suites: &str,
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_device_with_one_old_suite_is_served() {
+    async fn a_device_with_one_legacy_suite_is_served() {
         let factory = Factory::with_keys(key);
         let keys = files(&factory, "edge");
         let old = OldSuites::read(keys.clone(), None).unwrap();
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn certificates_count_as_elsewhere_and_may_be_renewed() {
+    async fn client_certificates_are_verified_and_the_server_certificate_is_reloaded() {
         let [factory, other] = [(); 2].map(|()| Factory::with_keys(key));
         let clients = ClientFiles { roots: factory.path("ca.pem"), revoked: None };
         let channel = OldSuites::read(files(&factory, "edge"), Some(clients)).unwrap();

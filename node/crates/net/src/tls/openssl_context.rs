@@ -1,4 +1,4 @@
-//! Settings that all contexts of OpenSSL share, whatever proves the peers.
+//! Settings that all OpenSSL contexts share, however the peers authenticate.
 
 use openssl::{
     error::ErrorStack,
@@ -18,7 +18,7 @@ pub(crate) fn context(method: SslMethod) -> Result<SslContextBuilder, ErrorStack
     );
     context.set_session_cache_mode(SslSessionCacheMode::OFF);
     context.set_num_tickets(0)?;
-    // A repeated write may come from another buffer; idle connections keep no buffers.
+    // A retried write may use a different buffer, and idle connections release their buffers.
     context.set_mode(
         SslMode::ENABLE_PARTIAL_WRITE
             | SslMode::ACCEPT_MOVING_WRITE_BUFFER

@@ -1,10 +1,10 @@
-//! TLS files of a server that are checked for every connection and read again when one of them changed: a renewed
-//! certificate or revocation list needs no restart.
+//! Reloads a server's TLS files. The files are checked for changes on every connection, so a renewed certificate or
+//! revocation list needs no restart.
 //!
-//! If the changed files are invalid, the last valid ones stay in use until the files change again; files that exist and
-//! cannot be read at the moment are tried again with the next connection. Existing connections stay open unless their
-//! certificate is revoked. TLS sessions made with earlier files are not resumed, since their certificates would not be
-//! checked against the new revocation lists.
+//! If the changed files are invalid, the last valid configuration stays in use until the files change again. Files that
+//! exist but are temporarily unreadable are retried on the next connection. Existing connections stay open unless their
+//! certificate is revoked. TLS sessions established with earlier files are not resumed, because their certificates
+//! would not be checked against the new revocation lists.
 
 use super::{
     ClientAuth, ClientFiles, KeyFiles, ServerConfig, TlsError,
@@ -53,7 +53,7 @@ impl ReloadingTls {
             .map(ReloadingTls)
     }
 
-    /// Reads the files of a listener that uses the exporter of its sessions.
+    /// Reads the files of a listener that exports keying material from its sessions.
     ///
     /// # Errors
     /// [`TlsError`].
@@ -71,17 +71,17 @@ impl ReloadingTls {
     }
 }
 
-/// Makes a configuration from the files.
+/// Builds a configuration from the files.
 type Make<T> = fn(&KeyFiles, Option<&ClientFiles>) -> Result<Arc<T>, TlsError>;
 
-/// A configuration that is made again when one of its files has changed.
+/// A configuration that is rebuilt when one of its files changes.
 #[derive(Debug)]
 pub(super) struct ReloadingFiles<T> {
     keys: KeyFiles,
     clients: Option<ClientFiles>,
     make: Make<T>,
     last: Mutex<LoadedFiles<T>>,
-    /// The revoked certificates, published whenever the files are read again.
+    /// The revoked certificates, published on every reload.
     revoked: watch::Sender<HashSet<CertificateId>>,
     polling: Once,
 }
@@ -123,7 +123,7 @@ impl<T: Send + Sync + 'static> ReloadingFiles<T> {
             sleep(POLL_EVERY).await;
             let Some(files) = files.upgrade() else { return };
             if let Err(failure) = spawn_blocking(move || files.current()).await {
-                return tracing::warn!(%failure, "revocation lists are no longer polled");
+                return tracing::warn!(%failure, "the reload task failed; revocation lists are no longer polled");
             }
         }
     }
@@ -151,7 +151,7 @@ impl<T: Send + Sync + 'static> ReloadingFiles<T> {
         if stamps != last.tried {
             match self.reload() {
                 Ok(config) => {
-                    tracing::info!(certificate = %self.keys.certificate.display(), "TLS files were read again");
+                    tracing::info!(certificate = %self.keys.certificate.display(), "reloaded the TLS files");
                     last.config = config;
                 }
                 Err(error) => {
@@ -159,7 +159,7 @@ impl<T: Send + Sync + 'static> ReloadingFiles<T> {
                     // again.
                     let passes = stamps.is_some() && is_io(&error);
                     let error = &error as &dyn std::error::Error;
-                    tracing::warn!(error, "changed TLS files cannot be used; those before stay in use");
+                    tracing::warn!(error, "failed to reload the TLS files; keeping the previous ones");
                     if passes {
                         return Arc::clone(&last.config);
                     }
@@ -171,7 +171,8 @@ impl<T: Send + Sync + 'static> ReloadingFiles<T> {
     }
 }
 
-/// Refuses TLS 1.2 without extended master secret (RFC 7627), without which an exporter proves nothing.
+/// Returns a configuration that rejects TLS 1.2 without the extended master secret (RFC 7627), because an exported key
+/// is not bound to the handshake without it.
 fn exporting(keys: &KeyFiles, clients: Option<&ClientFiles>) -> Result<Arc<ServerConfig>, TlsError> {
     let mut config = Arc::unwrap_or_clone(server(keys, clients)?);
     config.require_ems = true;

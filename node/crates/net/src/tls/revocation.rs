@@ -1,4 +1,4 @@
-//! Closes an open connection when a revocation list names its client certificate, or an intermediate CA in its chain.
+//! Closes an open connection when its client certificate, or an intermediate CA in its chain, is revoked.
 
 use super::certificate::{self, CertificateId};
 use crate::Stream;
@@ -18,7 +18,7 @@ use tokio::{
     sync::watch,
 };
 
-/// The revocation lists that a listener reads from now on. Create it before the handshake, so that none is missed.
+/// A subscription to a listener's future revocation lists. Create it before the handshake, so that no update is missed.
 pub(crate) struct RevocationWatch(pub(super) Option<watch::Receiver<HashSet<CertificateId>>>);
 
 impl RevocationWatch {

@@ -1,4 +1,4 @@
-//! TLS client that accepts any server certificate, for checks that a server answers, whoever it is.
+//! A TLS client that accepts any server certificate, for health checks that need not authenticate the server.
 
 use super::{ClientConfig, TlsError, provider};
 use rustls::{
@@ -9,8 +9,8 @@ use rustls::{
 };
 use std::sync::Arc;
 
-/// Returns the client's configuration for HTTP/1.1 to any server. It does not protect against interception: send no
-/// valuable secret.
+/// Returns an HTTP/1.1 client configuration that accepts any server. It does not protect against interception, so do
+/// not send valuable secrets with it.
 pub fn unverified() -> Result<Arc<ClientConfig>, TlsError> {
     let provider = provider();
     let anybody = Arc::new(AnyCertificate(provider.signature_verification_algorithms));

@@ -1,4 +1,4 @@
-//! Takes the frames of a client apart, in the buffer into which they were read.
+//! Decodes a client's frames in place, in the read buffer.
 
 use super::frame;
 use bytes::BytesMut;
@@ -8,15 +8,15 @@ use tungstenite::protocol::frame::{
     coding::{CloseCode, Control, Data, OpCode},
 };
 
-/// Longest payload of a control frame.
+/// Maximum payload of a control frame.
 const CONTROL_MAX: u64 = 125;
-/// Octets for a client that does not read, above which its pings are not answered.
+/// Number of unsent bytes above which pings are ignored, because the client is not reading.
 const OUTPUT_MAX: usize = 4 << 10;
 
-/// The place within the frames of a client.
+/// Decoder state for a client's frame stream.
 #[derive(Debug, Default)]
 pub(super) struct Decoder {
-    /// The beginning of a header.
+    /// A partial frame header.
     header: Vec<u8>,
     /// The frame that is being read.
     frame: Option<Frame>,
@@ -28,15 +28,15 @@ pub(super) struct Decoder {
 #[derive(Debug)]
 struct Frame {
     opcode: OpCode,
-    /// Its first octet belongs to the next octet of the payload.
+    /// The masking key, rotated so that its first byte applies to the next payload byte.
     mask: [u8; 4],
-    /// Octets of the payload that have not arrived.
+    /// Payload bytes that have not arrived yet.
     missing: u64,
     /// Payload of a control frame.
     control: Vec<u8>,
 }
 
-/// Reason why a connection must end.
+/// The reason why a connection must be closed.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Fault {
     pub(super) code: CloseCode,
@@ -44,8 +44,8 @@ pub(super) struct Fault {
 }
 
 impl Decoder {
-    /// Moves the payload to the beginning of the octets, and returns its length. Answers to control frames are appended to
-    /// `output`.
+    /// Moves the payload to the start of the buffer, and returns its length. Responses to control frames are appended
+    /// to `output`.
     pub(super) fn decode(&mut self, octets: &mut [u8], output: &mut BytesMut) -> Result<usize, Fault> {
         let mut read = 0;
         let mut written = 0;
@@ -100,16 +100,16 @@ impl Decoder {
     }
 }
 
-/// Begins a frame, if its header is complete.
+/// Starts a frame if its header is complete.
 fn begin(header: &[u8], is_fragmented: &mut bool) -> Result<Option<Frame>, Fault> {
     let fault = |why| Fault { code: CloseCode::Protocol, why };
     let parsed =
-        FrameHeader::parse(&mut Cursor::new(header)).map_err(|_| fault("a frame of an unknown kind"))?;
+        FrameHeader::parse(&mut Cursor::new(header)).map_err(|_| fault("unknown frame opcode"))?;
     let Some((FrameHeader { is_final, rsv1, rsv2, rsv3, opcode, mask }, missing)) = parsed else {
         return Ok(None);
     };
     if rsv1 || rsv2 || rsv3 {
-        return Err(fault("a frame of an extension that was not agreed on"));
+        return Err(fault("frame uses an extension that was not negotiated"));
     }
     let mask = mask.ok_or_else(|| fault("a client must mask its frames"))?;
     if let OpCode::Data(data) = opcode {
@@ -123,9 +123,9 @@ fn begin(header: &[u8], is_fragmented: &mut bool) -> Result<Option<Frame>, Fault
         }
     }
     match opcode {
-        OpCode::Control(_) if !is_final || missing > CONTROL_MAX => Err(fault("a control frame is too long")),
+        OpCode::Control(_) if !is_final || missing > CONTROL_MAX => Err(fault("control frame is fragmented or too long")),
         OpCode::Data(Data::Text) => {
-            Err(Fault { code: CloseCode::Unsupported, why: "text, not octets (binaryType)" })
+            Err(Fault { code: CloseCode::Unsupported, why: "text frames are not supported; send binary frames (binaryType)" })
         }
         _ => Ok(Some(Frame { opcode, mask, missing, control: Vec::new() })),
     }
@@ -152,7 +152,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_payload_does_not_depend_on_where_its_frames_were_cut(
+        fn the_payload_does_not_depend_on_read_boundaries(
             payloads in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..300), 1..5),
             mask: [u8; 4],
             cut in 1..400_usize,
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_standard_forbids_ends_the_connection() {
+    fn protocol_violations_close_the_connection() {
         for (octets, code) in [
             (vec![0x82, 1, 0], CloseCode::Protocol),
             (masked(0xc2, b"compressed", [0; 4]), CloseCode::Protocol),
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_that_does_not_read_gets_no_further_answers() {
+    fn a_client_that_does_not_read_gets_no_further_pongs() {
         let mut decoder = Decoder::default();
         let mut output = BytesMut::new();
         for _ in 0..1_000 {

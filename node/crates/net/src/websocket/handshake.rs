@@ -1,4 +1,4 @@
-//! The request that opens a WebSocket, and its answer.
+//! The WebSocket opening handshake.
 
 use super::WebSocket;
 use crate::{Stream, plain_answer::last as last_answer};
@@ -9,37 +9,37 @@ use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use std::io;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-/// Most octets of a request. Browsers send all cookies of the host along.
+/// Maximum request size in bytes. Browsers include all cookies for the host.
 const REQUEST_MAX: usize = 16 << 10;
-/// Most headers of a request.
+/// Maximum number of request headers.
 const HEADERS_MAX: usize = 100;
 /// Text that a server appends to the key of the client (RFC 6455, section 1.3).
 const KEY_SUFFIX: &str = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 
-/// Reason why a connection does not become a WebSocket.
+/// The reason why a WebSocket handshake failed.
 #[derive(Debug, thiserror::Error)]
 pub enum HandshakeError {
     /// The connection broke.
-    #[error("the connection broke")]
+    #[error("connection lost during the WebSocket handshake")]
     Connection(#[from] io::Error),
-    /// The request wants something else. Health checks do so.
-    #[error("no request for a WebSocket")]
+    /// The request is not a WebSocket upgrade. Health checks send such requests.
+    #[error("not a WebSocket upgrade request")]
     Other,
-    /// A page of this origin may not connect.
-    #[error("pages of {0} may not connect")]
+    /// The request's origin is not allowed.
+    #[error("origin {0} is not allowed to connect")]
     Origin(String),
 }
 
-/// Returns true if a connection begins with an HTTP request, whose first octet is a capital letter.
+/// Returns true if a connection starts with an HTTP request, whose first byte is an uppercase letter.
 pub fn is_request(octets: &[u8]) -> bool {
     octets.first().is_some_and(u8::is_ascii_uppercase)
 }
 
-/// Answers a request whose first octets are `received`. The stream carries the protocol after it. Scripts of web pages may
-/// connect if their page has the same host or is allowed.
+/// Performs the handshake for a request whose first bytes are `received`. The returned stream carries `protocol`. A web
+/// page may connect if its origin has the same host or `is_allowed` accepts it.
 ///
 /// # Errors
-/// The client was refused and has its answer, or is gone.
+/// The client was rejected and has been sent a response, or it has disconnected.
 pub async fn accept(
     stream: Box<dyn Stream>,
     received: BytesMut,
@@ -56,7 +56,8 @@ pub async fn accept(
 /// Like [`accept`], but `check` alone decides on the headers of every valid handshake. Its error is sent with status 403.
 ///
 /// # Errors
-/// The client was rejected and has its response, or is gone. [`HandshakeError::Origin`] means that `check` failed.
+/// The client was rejected and has been sent a response, or it has disconnected. [`HandshakeError::Origin`] means that
+/// `check` failed.
 pub async fn accept_checked(
     mut stream: Box<dyn Stream>,
     received: BytesMut,
@@ -81,7 +82,7 @@ pub async fn accept_checked(
     };
     stream.write_all(&last).await?;
     stream.shutdown().await?;
-    // Closing with unread input would reset the connection, and the client might lose the answer.
+    // Closing with unread input would reset the connection, and the client might lose the response.
     let mut rest = [0; 1_024];
     while stream.read(&mut rest).await? > 0 {}
     Err(refusal)
@@ -92,13 +93,13 @@ fn forbidden(headers: &HeaderMap) -> HandshakeError {
     HandshakeError::Origin(String::from_utf8_lossy(origin).into_owned())
 }
 
-/// Reads the headers of a request; `None`: it is invalid, or too long.
+/// Reads the request headers. Returns `None` if the request is invalid or too long.
 async fn read(stream: &mut Box<dyn Stream>, mut received: BytesMut) -> io::Result<Option<HeaderMap>> {
     loop {
         let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
         let mut request = httparse::Request::new(&mut headers);
         match request.parse(&received) {
-            // A client waits for the answer before it sends frames.
+            // A client must wait for the response before it sends frames.
             Ok(httparse::Status::Complete(length)) if length == received.len() => {
                 let is_get = request.method == Some("GET");
                 let headers = request.headers.iter().map(|field| {
@@ -116,14 +117,15 @@ async fn read(stream: &mut Box<dyn Stream>, mut received: BytesMut) -> io::Resul
     }
 }
 
-/// Returns the answer that opens a WebSocket; `None`: the request is for something else.
+/// Returns the response that opens a WebSocket, or `None` if the request is not a WebSocket upgrade.
 fn answer(headers: &HeaderMap, protocol: &str) -> Option<String> {
     let is_upgrade = names(headers, header::UPGRADE).any(|name| name.eq_ignore_ascii_case("websocket"));
     let is_known = headers.get(header::SEC_WEBSOCKET_VERSION).is_some_and(|version| version == "13");
     let key = headers.get(header::SEC_WEBSOCKET_KEY).filter(|_| is_upgrade && is_known)?;
     let secret = [key.as_bytes(), KEY_SUFFIX.as_bytes()].concat();
     let proof = BASE64_STANDARD.encode(digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, &secret));
-    // Browsers close a connection whose answer does not have the name that they sent: `mqttv3.1` from old scripts.
+    // Browsers close the connection unless the response echoes a subprotocol that they offered. Old scripts offer
+    // `mqttv3.1`.
     let named = names(headers, header::SEC_WEBSOCKET_PROTOCOL)
         .find(|name| name.get(..protocol.len()).is_some_and(|begin| begin.eq_ignore_ascii_case(protocol)))
         .map(|name| format!("Sec-WebSocket-Protocol: {name}\r\n"));
@@ -134,13 +136,13 @@ fn answer(headers: &HeaderMap, protocol: &str) -> Option<String> {
     ))
 }
 
-/// Returns the names in a header that lists some.
+/// Returns the items of a comma-separated header.
 fn names(headers: &HeaderMap, header: HeaderName) -> impl Iterator<Item = &str> {
     let values = headers.get_all(header).into_iter().filter_map(|value| value.to_str().ok());
     values.flat_map(|value| value.split(',')).map(str::trim)
 }
 
-/// Returns true if no page of another host sends the request.
+/// Returns true unless the request is cross-origin.
 fn is_of_same_host(headers: &HeaderMap) -> bool {
     let Some(origin) = headers.get(header::ORIGIN) else { return true };
     let host = origin.to_str().ok().and_then(|origin| origin.split_once("://")).map(|(_, host)| host);
@@ -153,7 +155,7 @@ mod tests {
     use super::*;
     use tokio::io::duplex;
 
-    /// Returns the answer to a request, and why it was refused.
+    /// Returns the response to a request and, if the request was rejected, the error.
     async fn answer_to(request: &str) -> (String, Option<String>) {
         let (mut client, stream) = duplex(REQUEST_MAX * 2);
         let (first, rest) = request.split_at(request.len().min(3));
@@ -176,7 +178,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_answer_has_the_protocol_that_was_offered() {
+    async fn the_response_echoes_the_offered_subprotocol() {
         for (offered, chosen) in [
             ("Sec-WebSocket-Protocol: mqtt\r\n", "Sec-WebSocket-Protocol: mqtt\r\n"),
             ("Sec-WebSocket-Protocol: mqttv3.1\r\n", "Sec-WebSocket-Protocol: mqttv3.1\r\n"),
@@ -191,7 +193,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn pages_of_the_same_host_and_of_the_settings_may_connect() {
+    async fn same_host_and_configured_origins_may_connect() {
         for (origin, is_refused) in [
             ("http://nscl:1883", false),
             ("https://app.example.com", false),
@@ -205,7 +207,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn other_requests_get_an_answer() {
+    async fn other_requests_get_status_400() {
         for sent in [
             "GET / HTTP/1.1\r\nHost: nscl\r\n\r\n".to_owned(),
             "POST / HTTP/1.1\r\nContent-Length: 1\r\n\r\n7".to_owned(),
@@ -214,9 +216,9 @@ mod tests {
             format!("GET /{} HTTP/1.1\r\n\r\n", "x".repeat(REQUEST_MAX)),
         ] {
             let (answer, refusal) = answer_to(&sent).await;
-            assert_eq!(refusal.as_deref(), Some("no request for a WebSocket"), "{sent}");
+            assert_eq!(refusal.as_deref(), Some("not a WebSocket upgrade request"), "{sent}");
             assert!(answer.starts_with("HTTP/1.1 400 ") && answer.contains("speaks mqtt"), "{answer}");
         }
-        assert!(answer_to("GET / HTT").await.1.is_some_and(|refusal| refusal.contains("broke")));
+        assert!(answer_to("GET / HTT").await.1.is_some_and(|refusal| refusal.contains("connection lost")));
     }
 }

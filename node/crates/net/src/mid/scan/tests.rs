@@ -49,7 +49,7 @@ fn names(shown: &[PskIdentities]) -> Vec<Vec<&str>> {
 }
 
 #[test]
-fn a_hello_of_1_3_shows_all_it_offers_and_one_of_1_2_nothing() {
+fn a_tls_1_3_hello_yields_its_identities_and_a_tls_1_2_hello_none() {
     let both = [3, 4, 3, 3];
     let long = [b'x'; IDENTITY_OCTETS_MAX + 1];
     let shown =
@@ -65,18 +65,18 @@ fn a_hello_of_1_3_shows_all_it_offers_and_one_of_1_2_nothing() {
 }
 
 #[test]
-fn a_key_exchange_shows_its_identity_and_ends_the_reading() {
+fn a_key_exchange_yields_its_identity_and_stops_the_scan() {
     let hello = record(HANDSHAKE, &hello_of(&[3, 4, 3, 3], &[b"ticket"]));
     let exchange = record(HANDSHAKE, &key_exchange_of(b"one"));
     let sent = [hello.clone(), exchange.clone(), exchange.clone()].concat();
     assert_eq!(names(&scanned(&sent)), [["ticket"], ["one"]]);
-    // The second hello answers a HelloRetryRequest; a third one is ignored.
+    // The second ClientHello responds to a HelloRetryRequest; a third one is ignored.
     let again = [&hello, &record(CHANGE_CIPHER_SPEC, &[1]), &hello, &hello, &exchange];
     assert_eq!(names(&scanned(&again.map(Vec::as_slice).concat())), [["ticket"]]);
 }
 
 #[test]
-fn what_is_no_handshake_is_not_looked_at() {
+fn input_that_is_not_a_handshake_stops_the_scan() {
     let exchange = record(HANDSHAKE, &key_exchange_of(b"one"));
     let encrypted = record(23, &[0; 40]);
     for start in
@@ -88,7 +88,7 @@ fn what_is_no_handshake_is_not_looked_at() {
 
 proptest! {
     #[test]
-    fn any_octets_in_any_pieces_are_read(
+    fn arbitrary_input_causes_no_panic(
         octets in prop::collection::vec(any::<u8>(), 0..2_000), piece in 1_usize..200,
     ) {
         let mut scan = Scan::default();
@@ -102,7 +102,7 @@ proptest! {
     }
 
     #[test]
-    fn a_broken_hello_is_read(at in 0_usize..200, octet in any::<u8>(), end in 0_usize..300) {
+    fn a_corrupt_hello_yields_a_bounded_result(at in 0_usize..200, octet in any::<u8>(), end in 0_usize..300) {
         let mut hello = hello_of(&[3, 4, 3, 3], &[b"one", b"two"]);
         let at = at % hello.len();
         hello[at] = octet;
@@ -112,9 +112,9 @@ proptest! {
         prop_assert!(shown.iter().all(|one| !one.is_empty() && one.len() <= IDENTITIES_MAX));
     }
 
-    /// Messages over several records, several messages in one, records over several reads.
+    /// Covers messages that span records, several messages in one record, and records that span reads.
     #[test]
-    fn pieces_do_not_matter(fragment in 1_usize..400, piece in 1_usize..100) {
+    fn fragmentation_does_not_change_the_result(fragment in 1_usize..400, piece in 1_usize..100) {
         let messages = [hello_of(&[3, 4], &[b"one", b"two"]), key_exchange_of(b"three")].concat();
         let sent: Vec<u8> = messages.chunks(fragment).flat_map(|part| record(HANDSHAKE, part)).collect();
         let mut scan = Scan::default();
