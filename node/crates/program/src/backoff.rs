@@ -1,9 +1,8 @@
-//! Pauses after failures: doubled after each one, and randomised so that processes that failed together do not retry
-//! together.
+//! Exponential backoff with jitter, so that processes that failed together do not retry together.
 
 use std::time::Duration;
 
-/// The pauses of one kind of attempt.
+/// The backoff state of one operation.
 #[derive(Clone, Debug)]
 pub struct Backoff {
     min: Duration,
@@ -17,21 +16,22 @@ impl Backoff {
         Backoff { min, max, failures: 0 }
     }
 
-    /// Records a failure and returns the next pause: between half and all of it, depending on `luck` (any number).
+    /// Records a failure and returns the next delay: between 50% and 100% of the nominal delay, depending on the random
+    /// number `luck`.
     pub fn failed(&mut self, luck: u32) -> Duration {
         self.failures = self.failures.saturating_add(1);
         let whole = doubled(self.min, self.max, self.failures);
         whole / 2 + whole.mul_f64(f64::from(luck) / f64::from(u32::MAX) / 2.0)
     }
 
-    /// Records a success, which resets the pause.
+    /// Records a success, which resets the delay.
     pub fn succeeded(&mut self) {
         self.failures = 0;
     }
 }
 
-/// Returns the pause after this number of failures in a row: `min` after the first, twice as long after each further one,
-/// up to `max`.
+/// Returns the delay after this number of consecutive failures: `min` after the first, then doubled each time, up to
+/// `max`.
 pub fn doubled(min: Duration, max: Duration, failures: u32) -> Duration {
     let factor = 1_u32.checked_shl(failures.saturating_sub(1)).unwrap_or(u32::MAX);
     min.saturating_mul(factor).min(max)
@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_double_up_to_a_limit_and_begin_anew_after_a_success() {
+    fn delays_double_up_to_a_limit_and_reset_after_a_success() {
         let seconds = Duration::from_secs;
         let mut backoff = Backoff::new(seconds(1), seconds(10));
         let longest: Vec<Duration> = (0..6).map(|_| backoff.failed(u32::MAX)).collect();

@@ -1,10 +1,10 @@
-//! The wall clock. It may go back, and callers that cannot accept that must handle it.
+//! The wall clock. Callers that need monotonic time must handle backward jumps.
 //!
-//! Other code does not read it itself; the few exceptions are in `node/tests/house.rs`.
+//! Other code does not read the system clock directly; `node/tests/house.rs` lists the few exceptions.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// Returns the time since 1970, UTC, or zero if the machine's clock is set to an earlier date.
+/// Returns the time since the Unix epoch, or zero if the system clock is set to an earlier date.
 pub fn since_1970() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }

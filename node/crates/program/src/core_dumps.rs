@@ -8,14 +8,14 @@ pub fn off() {
     use rustix::process::{Resource, Rlimit, setrlimit};
     let none = Rlimit { current: Some(0), maximum: Some(0) };
     if let Err(failure) = setrlimit(Resource::Core, none) {
-        warn!(%failure, "the size of core dumps cannot be limited");
+        warn!(%failure, "failed to limit the size of core dumps");
     }
-    // The limit does not apply if the system pipes cores into a program.
+    // The limit does not apply if the system pipes core dumps to a handler.
     #[cfg(target_os = "linux")]
     {
         use rustix::process::{DumpableBehavior, set_dumpable_behavior};
         if let Err(failure) = set_dumpable_behavior(DumpableBehavior::NotDumpable) {
-            warn!(%failure, "core dumps cannot be switched off");
+            warn!(%failure, "failed to disable core dumps");
         }
     }
 }

@@ -1,8 +1,8 @@
-//! Errors as one line of text, where a message or an answer has no field for their causes.
+//! Formats an error chain as one line, for messages and responses that have no field for the causes.
 
 use std::{error::Error, iter};
 
-/// Returns the causes of an error, beginning with its own.
+/// Returns the causes of an error, starting with its direct source.
 pub fn causes<'a>(error: &'a (dyn Error + 'a)) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
     iter::successors(error.source(), |&cause| cause.source())
 }

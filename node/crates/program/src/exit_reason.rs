@@ -1,4 +1,4 @@
-//! The reason why a program ends, as a sentence for a person.
+//! Formats the error with which a process exits as a human-readable message.
 
 use crate::{error_chain::causes, log_lines::Lines};
 use rustix::process::getuid;
@@ -8,11 +8,11 @@ use std::{
     iter,
 };
 
-/// Texts of causes that only repeat what the causes below them say.
+/// Messages of intermediate causes that add nothing to the causes below them.
 const EMPTY: [&str; 4] =
     ["no connection", "transport error", "tcp connect error", "error trying to connect: tcp connect error"];
 
-/// Prints `error: ...` if stderr is a terminal, and returns true. Otherwise the reason belongs in the log.
+/// Prints `error: ...` and returns true if stderr is a terminal. Otherwise, the caller should log the error.
 pub fn print(failure: &(dyn Error + 'static)) -> bool {
     let is_terminal = io::stderr().is_terminal();
     if is_terminal {
@@ -21,13 +21,13 @@ pub fn print(failure: &(dyn Error + 'static)) -> bool {
     is_terminal
 }
 
-/// Prints `error: ...` wherever stderr goes: for commands that somebody has typed and that write no log.
+/// Prints `error: ...` even if stderr is not a terminal, for interactive commands that write no log.
 pub fn print_always(failure: &(dyn Error + 'static)) {
-    // If nobody reads it any more, the exit code still tells of the failure.
+    // If stderr is closed, the exit code still reports the failure.
     let _ = Lines(io::stderr()).write_all(format!("error: {}\n", sentence(failure)).as_bytes());
 }
 
-/// Returns an error with its causes, separated by colons, each said once, and what to do about them if that is known.
+/// Returns an error with its deduplicated causes and any known remedy, separated by colons.
 pub fn sentence(failure: &(dyn Error + 'static)) -> String {
     let mut texts = vec![failure.to_string()];
     for text in causes(failure).map(ToString::to_string).filter(|text| !EMPTY.contains(&text.as_str())) {
@@ -40,18 +40,18 @@ pub fn sentence(failure: &(dyn Error + 'static)) -> String {
     texts.join(": ")
 }
 
-/// Returns what to do about a refusal of the operating system, which names neither settings nor a way out.
+/// Returns a remedy for an operating system error, whose own message names neither a setting nor a fix.
 pub fn advice(failure: &(dyn Error + 'static)) -> Option<String> {
     let refusals =
         iter::once(failure).chain(causes(failure)).filter_map(|error| error.downcast_ref::<io::Error>());
     refusals.map(io::Error::kind).find_map(|kind| match kind {
         io::ErrorKind::AddrInUse => {
-            Some("stop the program that has this port, or change the address in the settings".to_owned())
+            Some("stop the process that uses this port, or change the address in the settings".to_owned())
         }
         io::ErrorKind::AddrNotAvailable => {
-            Some("this machine has no such address: change it in the settings".to_owned())
+            Some("the address is not assigned to this machine; change it in the settings".to_owned())
         }
-        io::ErrorKind::PermissionDenied => Some(format!("the program runs as user {}", getuid().as_raw())),
+        io::ErrorKind::PermissionDenied => Some(format!("the process runs as user {}", getuid().as_raw())),
         _ => None,
     })
 }
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sentence_says_each_cause_once() {
+    fn a_message_includes_each_cause_once() {
         let layers =
             ["node-0 is not reachable", "transport error", "refused: too busy", "refused", "too busy"];
         let chain = layers.iter().rev().fold(None, |cause, text| Some(Box::new(Layer(text, cause))));
@@ -85,11 +85,11 @@ mod tests {
     }
 
     #[test]
-    fn a_sentence_ends_with_the_way_out() {
+    fn a_message_ends_with_the_remedy() {
         let taken = io::Error::from(io::ErrorKind::AddrInUse);
         assert!(
             sentence(&taken)
-                .ends_with(": stop the program that has this port, or change the address in the settings")
+                .ends_with(": stop the process that uses this port, or change the address in the settings")
         );
         assert_eq!(advice(&io::Error::from(io::ErrorKind::TimedOut)), None);
     }

@@ -1,13 +1,18 @@
-//! Jobs that all programs of Banyan share, one in each module.
+//! Utilities that all Banyan binaries share, one per module.
 //!
-//! In reading order: [`core_dumps`] and [`open_files`] set limits of the process, and [`signals`] end it;
-//! [`log_filter`] chooses the events of the log, and [`log_lines`] writes them; [`output`] and [`table`] are for
-//! commands that somebody has typed; [`error_chain`] and [`setting_hint`] complete the texts of errors, and [`exit_reason`] prints the last one;
-//! [`backoff`] has the pauses between attempts, and [`clock`] the time of day; [`settings`] reads a file and the environment, [`settings_sample`] writes such
-//! a file, and [`tls_files`] are settings that several programs have; [`machine`] knows the machine, and [`version!`] says
-//! which build a program is.
+//! In reading order:
 //!
-//! The crate uses no other crate of the project, so any of them may use it, and it knows the settings of no program.
+//! - [`core_dumps`] and [`open_files`] set process limits, and [`signals`] handles shutdown signals.
+//! - [`log_filter`] selects log events, and [`log_lines`] writes them.
+//! - [`output`] and [`table`] format the output of interactive commands.
+//! - [`error_chain`] and [`setting_hint`] format error messages, and [`exit_reason`] prints the fatal error.
+//! - [`backoff`] computes retry delays, and [`clock`] reads the wall clock.
+//! - [`settings`] reads a file and the environment, [`settings_sample`] writes such a file, and [`tls_files`] has
+//!   settings that several binaries share.
+//! - [`machine`] describes the host, and [`version!`] identifies the build.
+//!
+//! This crate depends on no other crate of the project, so any of them may use it. It does not know any binary's
+//! settings.
 
 pub mod core_dumps;
 pub mod open_files;

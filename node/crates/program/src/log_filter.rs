@@ -6,11 +6,11 @@ pub use moved_targets::with_moved_targets;
 
 use tracing_subscriber::EnvFilter;
 
-/// Aliases for levels. The filter would take them for modules and log nothing else.
+/// Aliases for levels. The filter would otherwise treat them as module names and log nothing else.
 const LEVELS: [(&str, &str); 4] =
     [("warning", "warn"), ("err", "error"), ("information", "info"), ("none", "off")];
 
-/// Minimum similarity of a misspelt level to the right one, from 0 to 1.
+/// Minimum similarity between a misspelled level and the intended one, from 0 to 1.
 const ALIKE: f64 = 0.5;
 
 /// Returns the directives in `RUST_LOG`, or `default` if it is unset, empty or invalid.
@@ -22,7 +22,8 @@ pub fn directives(default: &str) -> String {
         .unwrap_or_else(|| default.to_owned())
 }
 
-/// Returns what is wrong with `RUST_LOG`, for the log. It is an error there: a misspelt level hides all other lines.
+/// Returns a description of any problem with `RUST_LOG`. Log it at error level, because a misspelled level hides all
+/// other lines.
 pub fn problem() -> Option<String> {
     std::env::var(EnvFilter::DEFAULT_ENV).ok().and_then(|text| complain(&text))
 }
@@ -33,7 +34,7 @@ fn complain(text: &str) -> Option<String> {
     }
     if read(text).is_none() {
         return Some(format!(
-            "ignored: \"{text}\" has no list of levels, such as \"info\" or \"warn,banyan=debug\""
+            "ignored invalid filter \"{text}\"; expected directives such as \"info\" or \"warn,banyan=debug\""
         ));
     }
     text.split(',').map(|directive| directive.trim().to_lowercase()).find_map(|written| {
@@ -42,7 +43,7 @@ fn complain(text: &str) -> Option<String> {
         let (likeness, level) = alike.into_iter().max_by(|one, other| one.0.total_cmp(&other.0))?;
         let is_level = likeness == 1.0 || LEVELS.iter().any(|(alias, _)| *alias == written);
         (likeness >= ALIKE && !is_level).then(|| {
-            format!("no level is called \"{written}\", so it counts as a module; did you mean \"{level}\"?")
+            format!("unknown level \"{written}\" is treated as a module name; did you mean \"{level}\"?")
         })
     })
 }
@@ -54,8 +55,8 @@ fn read(text: &str) -> Option<String> {
         level.map_or(directive, |(_, level)| level)
     });
     let directives = directives.collect::<Vec<_>>().join(",");
-    // Errors are always logged, so that a program that exits gives its reason. A level in the directives overrides this
-    // one.
+    // Errors are always logged, so that a process reports why it exits. A level in the directives overrides this
+    // default.
     let all = format!("error,{directives}");
     (!directives.is_empty() && EnvFilter::try_new(&all).is_ok()).then_some(all)
 }
@@ -65,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn levels_are_understood_and_errors_always_told() {
+    fn level_aliases_are_accepted_and_errors_are_always_logged() {
         for (text, expected) in [
             ("warning", Some("error,warn")),
             (" Warning , banyan=debug ", Some("error,warn,banyan=debug")),
@@ -82,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn a_misspelt_level_is_named() {
+    fn a_misspelled_level_is_reported() {
         for (text, expected) in [
             ("inof", Some("\"info\"")),
             ("banyan=debug,wran", Some("\"warn\"")),

@@ -1,4 +1,4 @@
-//! The log of a program: each event is one line, even if it contains text from a peer.
+//! Log output in which each event is one line, even if it contains text from a peer.
 //!
 //! The subscriber passes one event at a time, with a line feed at its end only. Control characters before it, including
 //! ESC, are written as Rust escapes, so that a peer can neither forge log lines nor send control sequences to an
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_peer_sent_begins_no_line() {
+    fn text_from_a_peer_cannot_forge_a_log_line() {
         let kept = Kept::default();
         let writer = kept.clone();
         let log =

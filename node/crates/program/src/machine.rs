@@ -1,6 +1,6 @@
-//! The machine that a program runs on, as the kernel describes it.
+//! Information about the host, as reported by the kernel.
 //!
-//! It is asked by system calls: a service with `ProcSubset=pid` sees no file below `/proc` but those of processes.
+//! This module uses system calls, because a service with `ProcSubset=pid` sees only the per-process files in `/proc`.
 
 use rustix::system::{sysinfo, uname};
 
@@ -9,7 +9,7 @@ pub fn host_name() -> String {
     uname().nodename().to_string_lossy().into_owned()
 }
 
-/// Returns the size of the memory in bytes.
+/// Returns the total memory in bytes.
 pub fn memory_bytes() -> u64 {
     let system = sysinfo();
     u64::from(system.mem_unit).saturating_mul(system.totalram)
@@ -21,14 +21,14 @@ mod tests {
     use std::{fs, path::Path};
 
     #[test]
-    fn the_kernel_says_the_same_as_its_files() {
+    fn system_calls_agree_with_the_proc_files() {
         let read = |file: &str| fs::read_to_string(file).unwrap();
         assert_eq!(host_name(), read("/proc/sys/kernel/hostname").trim());
         let total = read("/proc/meminfo").split_whitespace().nth(1).map(str::to_owned);
         assert_eq!(total, Some((memory_bytes() >> 10).to_string()));
     }
 
-    /// Returns the files below `/proc` that sources name, without those of processes.
+    /// Returns the `/proc` files that the sources refer to, except per-process files.
     fn hidden_files(path: &Path) -> Vec<String> {
         if path.is_dir() {
             let entries = fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path());
@@ -45,7 +45,7 @@ mod tests {
     }
 
     #[test]
-    fn no_program_reads_what_a_service_does_not_see() {
+    fn no_binary_reads_proc_files_that_are_hidden_from_a_service() {
         let crates = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
         let sources = fs::read_dir(crates).unwrap().map(|entry| entry.unwrap().path().join("src"));
         let sources = sources.filter(|folder| folder.is_dir()).chain([crates.with_file_name("src")]);

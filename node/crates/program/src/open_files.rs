@@ -1,14 +1,14 @@
-//! Limit of open files, which every connection counts towards.
+//! The limit on open files, which includes every connection.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tracing::warn;
 
-/// Raises the soft limit to the hard limit. Systems start processes with a soft limit of 1,024, for programs that
+/// Raises the soft limit to the hard limit. Systems default to a soft limit of 1,024 for the sake of software that
 /// cannot handle more.
 pub fn raise() {
     let limit = getrlimit(Resource::Nofile);
     if let Err(failure) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }) {
-        warn!(%failure, "the limit of open files cannot be raised");
+        warn!(%failure, "failed to raise the limit on open files");
     }
 }
 

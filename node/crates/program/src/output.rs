@@ -1,6 +1,7 @@
-//! Output of commands that somebody has typed.
+//! Output of interactive commands.
 //!
-//! `println!` and `eprintln!` panic once the reader has gone, as `head` does after its last line. Here that is no failure.
+//! `println!` and `eprintln!` panic when the reader closes the pipe, as `head` does after its last line. This module
+//! ignores a broken pipe.
 
 use std::{
     fmt::Display,
@@ -10,19 +11,19 @@ use std::{
 /// Writes text to standard output.
 ///
 /// # Errors
-/// The output cannot be written, for another reason than a reader that has gone.
+/// The write failed for a reason other than a broken pipe.
 pub fn print(text: impl Display) -> io::Result<()> {
     let mut out = LenientWriter(io::stdout().lock());
     write!(out, "{text}")?;
     out.flush()
 }
 
-/// Writes a line to standard error, about what goes on. That it cannot be written does not end the command.
+/// Writes a status line to standard error, and ignores write errors.
 pub fn note(line: impl Display) {
     let _ = writeln!(io::stderr().lock(), "{line}");
 }
 
-/// Writer that drops text once its reader has gone.
+/// A writer that discards output once the pipe is broken.
 #[derive(Debug)]
 pub struct LenientWriter<W>(pub W);
 
@@ -49,7 +50,7 @@ mod tests {
     use std::fs::OpenOptions;
 
     #[test]
-    fn a_reader_that_has_gone_is_no_failure_and_a_full_disk_is_one() {
+    fn a_broken_pipe_is_ignored_and_a_full_disk_is_an_error() {
         let (reader, writer) = io::pipe().unwrap();
         drop(reader);
         LenientWriter(writer).write_all(b"text").unwrap();

@@ -1,9 +1,9 @@
-//! Explains why a settings file cannot be read, and suggests the right name for a misspelt setting.
+//! Explains why a settings file cannot be parsed, and suggests the correct name for a misspelled setting.
 
 /// Minimum similarity of two names, from 0 to 1.
 const ALIKE: f64 = 0.8;
 
-/// Types as the parser calls them, and as a person does who writes a settings file.
+/// The parser's type names and their user-facing descriptions.
 const TYPES: [(&str, &str); 7] = [
     ("u64", "a whole number"),
     ("usize", "a whole number"),
@@ -14,28 +14,30 @@ const TYPES: [(&str, &str); 7] = [
     ("path string", "a path"),
 ];
 
-/// Returns the line and the reason, to follow the name of the file: `3: unknown setting "adminn"; did you mean "admin"?`
+/// Returns the line number and the reason, to be appended to the file name:
+/// `3: unknown setting "adminn"; did you mean "admin"?`
 pub fn explain(text: &str, error: &toml::de::Error) -> String {
     format!("{}: {}", line(text, error.span().map_or(0, |span| span.start)), reason(error))
 }
 
-/// Returns the settings that may be meant by an unknown one: the nearest, or all if none is near. Empty for other errors.
+/// Returns a suggestion for an unknown setting: the most similar name, or all names if none is similar. Returns an
+/// empty string for other errors.
 pub fn hint(error: &toml::de::Error) -> String {
     match (names(error), nearest(error)) {
         (Some(_), Some(known)) => format!("; did you mean \"{known}\"?"),
         (Some((_, known)), None) if !known.is_empty() => {
-            format!("; the settings here are {}", known.join(", "))
+            format!("; expected one of {}", known.join(", "))
         }
         _ => String::new(),
     }
 }
 
-/// Returns the number of the line in which an octet of a text is.
+/// Returns the number of the line that contains the byte offset `at`.
 pub(crate) fn line(text: &str, at: usize) -> usize {
     text.bytes().take(at).filter(|octet| *octet == b'\n').count() + 1
 }
 
-/// Returns what is wrong with a setting, without names of Rust's types.
+/// Describes a setting's error without Rust type names.
 pub(crate) fn reason(error: &toml::de::Error) -> String {
     if let Some((name, _)) = names(error) {
         return format!("unknown setting \"{name}\"{}", hint(error));
@@ -47,7 +49,7 @@ pub(crate) fn reason(error: &toml::de::Error) -> String {
     format!("{actual}, expected {}", plain.unwrap_or(expected))
 }
 
-/// Returns the known setting that is most like an unknown one, if any is.
+/// Returns the known setting that is most similar to an unknown one, if any is similar enough.
 pub(crate) fn nearest(error: &toml::de::Error) -> Option<&str> {
     let (name, settings) = names(error)?;
     let alike = settings.into_iter().map(|known| (strsim::jaro_winkler(name, known), known));
@@ -55,7 +57,7 @@ pub(crate) fn nearest(error: &toml::de::Error) -> Option<&str> {
     alike.max_by(|one, other| one.0.total_cmp(&other.0)).map(|(_, known)| known)
 }
 
-/// Returns an unknown setting and those that there are; `None` for other errors.
+/// Returns the unknown setting and the valid names, or `None` for other errors.
 pub(crate) fn names(error: &toml::de::Error) -> Option<(&str, Vec<&str>)> {
     let mut names = error.message().strip_prefix("unknown field")?.split('`').skip(1).step_by(2);
     Some((names.next()?, names.collect()))
@@ -79,7 +81,7 @@ mod tests {
         for (text, expected) in [
             ("conections_max = 5", r#"1: unknown setting "conections_max"; did you mean "connections_max"?"#),
             ("admin = \"a\"\r\n\r\nadmn = 1", r#"3: unknown setting "admn"; did you mean "admin"?"#),
-            ("colour = 1", r#"1: unknown setting "colour"; the settings here are admin, connections_max"#),
+            ("colour = 1", r#"1: unknown setting "colour"; expected one of admin, connections_max"#),
             ("\nadmin = 1", "2: invalid type: integer `1`, expected a string"),
             ("connections_max = []", "1: invalid type: sequence, expected a whole number up to 4294967295"),
         ] {

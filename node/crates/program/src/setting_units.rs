@@ -1,8 +1,8 @@
-//! Settings that count bytes or time, as people write them: `free_bytes_min = "1 GiB"`, `timeout_ms = "30 s"`.
+//! Human-readable units for size and duration settings: `free_bytes_min = "1 GiB"`, `timeout_ms = "30 s"`.
 //!
-//! The name of a setting says what its number counts, so one rule serves all settings of all programs. Text with a unit
-//! becomes the number before the settings are read, and the programs themselves never write it: older releases and the
-//! chart know numbers only.
+//! A setting's name specifies its unit, so one rule covers all settings of all binaries. Values with units are
+//! converted to numbers before deserialization. The binaries never write units, because older releases and the Helm
+//! chart accept only numbers.
 
 use bytesize::ByteSize;
 use std::{ops::Range, time::Duration};
@@ -11,18 +11,18 @@ use toml::{
     de::{DeTable, DeValue},
 };
 
-/// Quantity that the number of a setting stands for.
+/// The quantity that a numeric setting represents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Quantity {
     Bytes,
-    /// Time, in units of so many milliseconds.
+    /// A duration, in units of `unit_ms` milliseconds.
     Time {
         unit_ms: u128,
     },
 }
 
 impl Quantity {
-    /// Returns what a setting counts, by its name; `None` if it has no unit.
+    /// Infers a setting's quantity from its name. Returns `None` if the setting has no unit.
     fn of(setting: &str) -> Option<Quantity> {
         if setting.split('_').any(|word| word == "bytes") {
             return Some(Quantity::Bytes);
@@ -36,8 +36,8 @@ impl Quantity {
         Some(Quantity::Time { unit_ms })
     }
 
-    /// Returns the number that a text stands for; `None` if it has no known unit, or is no whole number in the unit of
-    /// the setting.
+    /// Converts text to a number. Returns `None` if the text has no known unit, or is not an integer in the setting's
+    /// unit.
     fn number(self, text: &str) -> Option<u64> {
         match self {
             Quantity::Bytes => text.trim().parse().ok().map(|ByteSize(bytes)| bytes),
@@ -51,13 +51,13 @@ impl Quantity {
         }
     }
 
-    /// Describes the values that a setting takes, for whoever wrote another one.
+    /// Describes the valid values, for an error message.
     fn expected(self) -> &'static str {
         match self {
-            Quantity::Bytes => r#"a number of bytes, as 1073741824 or "1 GiB""#,
-            Quantity::Time { unit_ms: 1 } => r#"a number of milliseconds, as 30000 or "30 s""#,
-            Quantity::Time { unit_ms: 1_000 } => r#"a number of seconds, as 3600 or "1 h""#,
-            Quantity::Time { .. } => r#"a number of days, as 30 or "30 d""#,
+            Quantity::Bytes => r#"a number of bytes, such as 1073741824 or "1 GiB""#,
+            Quantity::Time { unit_ms: 1 } => r#"a number of milliseconds, such as 30000 or "30 s""#,
+            Quantity::Time { unit_ms: 1_000 } => r#"a number of seconds, such as 3600 or "1 h""#,
+            Quantity::Time { .. } => r#"a number of days, such as 30 or "30 d""#,
         }
     }
 }
@@ -69,7 +69,7 @@ fn refusal(setting: &str, quantity: Quantity) -> String {
 /// Returns the value of a setting without its unit.
 ///
 /// # Errors
-/// The value is no such quantity.
+/// The value is not valid for the setting's quantity.
 pub(crate) fn without_unit(setting: &str, value: Value) -> Result<Value, String> {
     let Some(quantity) = Quantity::of(setting) else { return Ok(value) };
     let number = match &value {
@@ -80,17 +80,17 @@ pub(crate) fn without_unit(setting: &str, value: Value) -> Result<Value, String>
     number.map(Value::Integer).ok_or_else(|| refusal(setting, quantity))
 }
 
-/// A value with a wrong unit, and where it is in the text.
+/// A value with an invalid unit, and its byte offset in the text.
 pub(crate) struct WrongUnit {
     pub(crate) at: usize,
     pub(crate) why: String,
 }
 
-/// Replaces values with units in the text of a settings file by numbers. Lines stay where they are, so that later
-/// errors name the right one. Text that is no TOML is returned as it is.
+/// Replaces the values with units in a settings file by numbers. Line numbers are preserved for later errors. Text that
+/// is not valid TOML is returned unchanged.
 ///
 /// # Errors
-/// The first value that is no such quantity.
+/// The first value that is not valid for its setting's quantity.
 pub(crate) fn without_units(text: &str) -> Result<String, WrongUnit> {
     let mut numbers = Vec::new();
     if let Ok(settings) = DeTable::parse(text) {
@@ -104,7 +104,7 @@ pub(crate) fn without_units(text: &str) -> Result<String, WrongUnit> {
     Ok(plain)
 }
 
-/// Adds the place and the number of each value with a unit.
+/// Collects the span and the numeric value of each value with a unit.
 fn add_numbers(table: &DeTable<'_>, numbers: &mut Vec<(Range<usize>, u64)>) -> Result<(), WrongUnit> {
     for (name, value) in table {
         let setting = name.get_ref();
@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_name_of_a_setting_says_what_it_counts() {
+    fn the_setting_name_determines_the_unit() {
         for (setting, text, expected) in [
             ("free_bytes_min", "1 GiB", Some(1 << 30)),
             ("free_bytes_min", "1GB", Some(1_000_000_000)),

@@ -1,7 +1,7 @@
 //! Settings from environment variables: `BANYAN_EDGE_MID__LINKS` is the edge's `mid.links`.
 //!
-//! A variable with a wrong value ends the program. One that names no setting does not: other tools have variables with such
-//! names, too.
+//! A variable with an invalid value is a fatal error. A variable that matches no setting is ignored, because other
+//! tools use such names too.
 
 pub use crate::renamed::*;
 
@@ -13,15 +13,15 @@ use toml::{Table, Value};
 /// Separates the names of a table and of a setting in it.
 const IN_TABLE: &str = "__";
 
-/// Returns the settings in the text of a file, overridden by the environment variables that begin with `prefix`; `None` if
-/// there is no such variable. Logs which variables name no setting.
+/// Returns the settings in a file's text, overridden by the environment variables that start with `prefix`, or `None`
+/// if there is no such variable. Logs the variables that match no setting.
 ///
 /// Values are written as in the file; text needs no quotes, unless it looks like a number.
 ///
 /// # Errors
-/// The variable, and what is wrong with it.
+/// The name of the invalid variable, and the reason.
 pub(crate) fn override_file<T: DeserializeOwned>(text: &str, prefix: &str) -> Result<Option<T>, String> {
-    /// A program reads its settings more than once.
+    /// Logs only once, although a process reads its settings several times.
     static LOGGED: Once = Once::new();
     let variables = with_prefix(prefix);
     if variables.is_empty() {
@@ -30,7 +30,7 @@ pub(crate) fn override_file<T: DeserializeOwned>(text: &str, prefix: &str) -> Re
     let EffectiveSettings { settings, unknown } = merge(text, prefix, variables)?;
     LOGGED.call_once(|| {
         for UnknownVariable { name, meant } in unknown {
-            tracing::warn!(variable = name, did_you_mean = meant, "ignored: no setting has this name");
+            tracing::warn!(variable = name, did_you_mean = meant, "ignored an environment variable that matches no setting");
         }
     });
     Ok(Some(settings))
@@ -43,15 +43,15 @@ struct EffectiveSettings<T> {
     unknown: Vec<UnknownVariable>,
 }
 
-/// A variable that names no setting.
+/// A variable that matches no setting.
 #[derive(Debug, PartialEq)]
 struct UnknownVariable {
     name: String,
-    /// The variable that may be meant.
+    /// The name that was probably intended.
     meant: Option<String>,
 }
 
-/// An environment variable that begins with the program's prefix.
+/// An environment variable that starts with the binary's prefix.
 struct Variable {
     name: String,
     /// The setting: `mid__links`.
@@ -59,8 +59,8 @@ struct Variable {
     text: String,
 }
 
-/// Returns the environment variables that begin with `prefix`, except those in which Kubernetes gives the addresses of
-/// a Service with such a name.
+/// Returns the environment variables that start with `prefix`, except those that Kubernetes injects for a Service of
+/// the same name.
 fn with_prefix(prefix: &str) -> Vec<Variable> {
     let variable = |(name, text): (std::ffi::OsString, std::ffi::OsString)| {
         Variable::new(prefix, name.into_string().ok()?, text.into_string().ok()?)
@@ -79,7 +79,7 @@ fn names_service(rest: &str) -> bool {
 }
 
 impl Variable {
-    /// Returns `None` if the name has another prefix, or is one of Kubernetes'.
+    /// Returns `None` if the name has another prefix or is a Kubernetes Service variable.
     fn new(prefix: &str, name: String, text: String) -> Option<Variable> {
         let path = name.strip_prefix(prefix).filter(|rest| !names_service(rest))?.to_lowercase();
         Some(Variable { name, path, text })
@@ -90,7 +90,7 @@ impl Variable {
         self.path.split(IN_TABLE)
     }
 
-    /// Returns the value as the file would have it.
+    /// Parses the value as it would be written in the file.
     fn value(&self) -> Result<Value, String> {
         let line = format!("value = {}", self.text).parse::<Table>();
         let value = line.ok().and_then(|mut written| written.remove("value"));
@@ -99,11 +99,11 @@ impl Variable {
         setting_units::without_unit(setting, value).map_err(|why| format!("{}: {why}", self.name))
     }
 
-    /// Returns the variable as an unknown one if a file with this setting would be refused because of its name.
+    /// Returns an `UnknownVariable` if a file with this setting would be rejected because of the setting's name.
     fn unknown<T: DeserializeOwned>(&self, prefix: &str, file: &Table) -> Option<UnknownVariable> {
         let unknown = |meant| Some(UnknownVariable { name: self.name.clone(), meant });
         let mut merged = file.clone();
-        // Its value does not matter here.
+        // The value does not matter here.
         if !insert(&mut merged, &self.path, Value::Boolean(true)) {
             return unknown(None);
         }
@@ -116,7 +116,7 @@ impl Variable {
                 });
                 unknown(suggestion)
             }
-            // A table stands where a setting has a plain value.
+            // The variable treats a scalar setting as a table.
             None if error.message().starts_with("invalid type: map") => unknown(None),
             None => None,
         }
@@ -143,7 +143,7 @@ fn merge<T: DeserializeOwned>(
         merged.try_into::<T>()
     };
     let settings = merged(None).map_err(|error| {
-        // Without the wrong variable the others are fine.
+        // The invalid variable is the one without which the merge succeeds.
         let wrong = (0..variables.len()).find(|number| merged(Some(*number)).is_ok());
         let names = variables.iter().map(|variable| variable.name.as_str());
         let name = match wrong {
@@ -155,7 +155,7 @@ fn merge<T: DeserializeOwned>(
     Ok(EffectiveSettings { settings, unknown })
 }
 
-/// Sets a value; returns false if the path leads through a setting that is no table.
+/// Sets a value. Returns false if the path leads through a setting that is not a table.
 fn insert(table: &mut Table, path: &str, value: Value) -> bool {
     let Some((parent, rest)) = path.split_once(IN_TABLE) else {
         table.insert(path.to_owned(), value);
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn the_variable_with_a_wrong_value_is_named() {
+    fn the_error_names_the_invalid_variable() {
         for (name, value, expected) in [
             (
                 "MID__SESSIONS_MAX",
@@ -227,12 +227,12 @@ mod tests {
             (
                 "MID__IDLE_MS",
                 "long",
-                r#"BANYAN_EDGE_MID__IDLE_MS: idle_ms must be a number of milliseconds, as 30000 or "30 s""#,
+                r#"BANYAN_EDGE_MID__IDLE_MS: idle_ms must be a number of milliseconds, such as 30000 or "30 s""#,
             ),
             (
                 "MID",
                 "{ colour = 1 }",
-                r#"BANYAN_EDGE_MID: unknown setting "colour"; the settings here are links"#,
+                r#"BANYAN_EDGE_MID: unknown setting "colour"; expected one of links"#,
             ),
         ] {
             let refusal =
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_that_name_no_setting_are_ignored() {
+    fn variables_that_match_no_setting_are_ignored() {
         let variables =
             [("IMAGE", "x"), ("LISTN", "a:1"), ("MID__LINK", "own"), ("OPEN__A", "1"), ("LISTEN__A", "1")];
         let EffectiveSettings { settings, unknown } = merged("open = true", &variables).unwrap();
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_of_a_service_are_no_settings() {
+    fn kubernetes_service_variables_are_not_settings() {
         for name in [
             "SERVICE_HOST",
             "SERVICE_PORT",

@@ -1,4 +1,4 @@
-//! Reads the settings of a program: a TOML file, and environment variables that override it.
+//! Reads a binary's settings from a TOML file and from environment variables that override it.
 
 use crate::{setting_variables, settings_file};
 use serde::de::DeserializeOwned;
@@ -19,7 +19,7 @@ pub enum SettingsError {
         #[source]
         source: io::Error,
     },
-    /// The file or a variable is wrong.
+    /// The file or a variable is invalid.
     #[error("{}:{why}", file.display())]
     Parse {
         /// The file, or `environment`.
@@ -37,8 +37,7 @@ pub fn read<T: DeserializeOwned>(file: &Path) -> Result<T, SettingsError> {
     parse(file, &text(file)?)
 }
 
-/// Returns the settings in a TOML file, if there is one, overridden by the environment variables that begin with
-/// `prefix`.
+/// Returns the settings in an optional TOML file, overridden by the environment variables that start with `prefix`.
 ///
 /// # Errors
 /// [`SettingsError`].

@@ -6,7 +6,8 @@ use serde::de::DeserializeOwned;
 /// Returns the settings in a text. Sizes and times may have units: `"1 GiB"`, `"30 s"`.
 ///
 /// # Errors
-/// The line and the reason, to follow the name of the file: `3: unknown setting "adminn"; did you mean "admin"?`
+/// The line number and the reason, to be appended to the file name:
+/// `3: unknown setting "adminn"; did you mean "admin"?`
 pub fn parse<T: DeserializeOwned>(text: &str) -> Result<T, String> {
     let plain = setting_units::without_units(text)
         .map_err(|wrong| format!("{}: {}", setting_hint::line(text, wrong.at), wrong.why))?;
@@ -38,17 +39,17 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_value_is_explained_at_its_line() {
+    fn an_invalid_value_is_reported_with_its_line() {
         for (text, expected) in [
             (
                 "\nfree_bytes_min = \"1 GX\"",
-                r#"2: free_bytes_min must be a number of bytes, as 1073741824 or "1 GiB""#,
+                r#"2: free_bytes_min must be a number of bytes, such as 1073741824 or "1 GiB""#,
             ),
             (
                 "free_bytes_min = -1",
-                r#"1: free_bytes_min must be a number of bytes, as 1073741824 or "1 GiB""#,
+                r#"1: free_bytes_min must be a number of bytes, such as 1073741824 or "1 GiB""#,
             ),
-            ("timeout_ms = 1.5", r#"1: timeout_ms must be a number of milliseconds, as 30000 or "30 s""#),
+            ("timeout_ms = 1.5", r#"1: timeout_ms must be a number of milliseconds, such as 30000 or "30 s""#),
             (
                 "free_bytes_min = \"1 GiB\"\ntimeout_ms = \"30 s\"\nshards = \"many\"",
                 r#"3: invalid type: string "many", expected a whole number"#,

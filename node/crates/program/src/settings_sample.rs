@@ -1,7 +1,6 @@
-//! The settings of a program, written as a settings file with a comment for each.
+//! Writes a binary's settings as a settings file, with a comment for each setting.
 //!
-//! A line that begins with `#` and the name of a setting shows a default, as in many samples of settings: without the
-//! `#` it has the same effect.
+//! A commented-out setting shows its default, as is usual in sample files. Removing the `#` changes nothing.
 
 use documented::DocumentedFields;
 use serde::{Serialize, Serializer};
@@ -31,14 +30,14 @@ impl SampleTable {
         SampleTable { name, settings: fields.map(setting).collect() }
     }
 
-    /// Leaves a field out that is no setting of the file.
+    /// Omits a field that is not a setting in the file.
     #[must_use]
     pub fn without(mut self, field: &str) -> SampleTable {
         self.settings.retain(|setting| setting.name != field);
         self
     }
 
-    /// Leaves defaults out of the comments, for a program that has others.
+    /// Removes the defaults from the comments, for a binary whose defaults differ.
     #[must_use]
     pub fn without_defaults(mut self) -> SampleTable {
         for setting in &mut self.settings {
@@ -48,7 +47,7 @@ impl SampleTable {
     }
 }
 
-/// Returns a file with `settings`, in which each one that has its default is a comment.
+/// Returns a settings file in which the settings that have their default value are commented out.
 ///
 /// # Errors
 /// A value cannot be written in TOML.
@@ -69,7 +68,7 @@ pub fn write<T: Serialize>(
         let in_force = part(&settings);
         let default = part(&defaults).unwrap_or_default();
         if !table.name.is_empty() {
-            // Without its required settings an optional table would be refused.
+            // An optional table would be rejected without its required settings.
             let prefix = if in_force.is_some() { "" } else { "#" };
             let _ = writeln!(text, "\n{prefix}[{}]", table.name);
         }
@@ -94,10 +93,10 @@ pub fn write<T: Serialize>(
     Ok(text)
 }
 
-/// Serializes a secret as a text that hides it.
+/// Serializes a secret as a placeholder.
 ///
 /// # Errors
-/// Those of the serializer.
+/// The serializer's errors.
 pub fn hide<S: Serializer>(secret: &Option<String>, serializer: S) -> Result<S::Ok, S::Error> {
     secret.as_ref().map(|_| "hidden").serialize(serializer)
 }
@@ -106,7 +105,7 @@ fn default_at(comment: &str) -> Option<usize> {
     comment.find("Default").filter(|at| comment[at + 7..].starts_with([' ', ':', '\n']))
 }
 
-/// Returns the default that a comment states, as a value of the file: "Default 64 MiB." is `67108864`.
+/// Returns the default that a comment states, as a TOML value: "Default 64 MiB." is `67108864`.
 fn default_in(comment: &str) -> Option<String> {
     let mut words = comment[default_at(comment)?..].split_whitespace().skip(1);
     let first = words.next()?;
@@ -159,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn defaults_are_comments_and_the_rest_is_in_force() {
+    fn only_defaults_are_commented_out() {
         let tables = [
             SampleTable::of::<Settings>(""),
             SampleTable::of::<Files>("files"),

@@ -1,10 +1,10 @@
-//! Signals that stop a program: SIGTERM, which service managers send, and SIGINT, from Ctrl-C.
+//! Shutdown signals: SIGTERM from service managers, and SIGINT from Ctrl-C.
 
 use std::io;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Catches both signals from now on, and returns a future that ends when one has arrived. Call it in a runtime, before
-/// any port is bound: the default handler would kill the process.
+/// Installs handlers for both signals, and returns a future that resolves when one arrives. Call this function within a
+/// runtime and before binding any port, because the default handler would kill the process.
 ///
 /// # Errors
 /// The handlers cannot be installed.
@@ -25,7 +25,7 @@ mod tests {
     use rustix::process::{Signal, getpid, kill_process};
 
     #[tokio::test]
-    async fn a_signal_that_arrives_before_the_wait_ends_it() {
+    async fn a_signal_that_arrives_before_the_wait_is_not_lost() {
         for sent in [Signal::TERM, Signal::INT] {
             let stopped = stop().unwrap();
             kill_process(getpid(), sent).unwrap();

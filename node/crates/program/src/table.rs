@@ -1,6 +1,6 @@
-//! Tables for people: columns that are as wide as their longest cell.
+//! Human-readable tables, whose columns are as wide as their longest cell.
 
-/// Returns rows with their columns below each other. All rows have the same number of cells.
+/// Formats rows with aligned columns. All rows must have the same number of cells.
 pub fn columns(rows: &[Vec<String>]) -> String {
     let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or_default();
     let widths: Vec<usize> = (0..rows.first().map_or(0, Vec::len)).map(width).collect();
@@ -13,7 +13,7 @@ pub fn columns(rows: &[Vec<String>]) -> String {
     text
 }
 
-/// Returns a number of octets with a unit.
+/// Formats a byte count with a binary unit.
 pub fn bytes(count: u64) -> String {
     const UNITS: [&str; 4] = ["KiB", "MiB", "GiB", "TiB"];
     let mut value = count as f64;

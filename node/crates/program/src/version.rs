@@ -1,9 +1,8 @@
-//! The version that a program prints.
+//! The version string that a binary prints.
 
-/// Returns the version of the calling crate and, if the build was told it by `BANYAN_COMMIT`, the commit: `0.2.0
-/// (1a2b3c4d5)`.
+/// Returns the calling crate's version, and the commit if `BANYAN_COMMIT` was set at build time: `0.2.0 (1a2b3c4d5)`.
 ///
-/// A macro, so that a new commit compiles only the programs again.
+/// This is a macro so that a new commit recompiles only the binaries.
 #[macro_export]
 macro_rules! version {
     () => {

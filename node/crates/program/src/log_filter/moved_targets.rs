@@ -1,6 +1,6 @@
 //! Keeps the log filters of earlier releases working. A log target is a module path, so it changes when a module moves.
 
-/// The modules that write log lines and have moved: their path in release 0.3.0, and their present one.
+/// The modules that log and have moved: their path in release 0.3.0, and their current path.
 const MOVED: &[(&str, &str)] = &[
     ("banyan::admin", "banyan_member::admin"),
     ("banyan::config", "banyan_member::config"),
@@ -46,7 +46,7 @@ const MOVED: &[(&str, &str)] = &[
 /// Returns the directives, followed by their equivalents for modules that have moved.
 pub fn with_moved_targets(directives: &str) -> String {
     let mut written: Vec<(&str, &str)> = directives.split(',').map(split_target).collect();
-    // Of two directives for one target the later one counts, and that has to be the more specific one.
+    // The later of two directives for the same target wins, so the more specific one must come last.
     written.sort_by_key(|(target, _)| target.len());
     let mut all = directives.to_owned();
     for (target, rest) in &written {
@@ -56,7 +56,7 @@ pub fn with_moved_targets(directives: &str) -> String {
                 None if old.starts_with(target) && !new.starts_with(target) => (*new).to_owned(),
                 None => continue,
             };
-            // A directive that names the present path takes precedence.
+            // A directive with the current path takes precedence.
             if !written.iter().any(|(other, _)| moved.starts_with(other) && !is_old(other)) {
                 all.extend([",", &moved, rest]);
             }
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn every_present_path_exists() {
+    fn every_current_path_exists() {
         for (_, new) in MOVED {
             let (name, module) = new.split_once("::").unwrap_or((new, "lib"));
             let name = name.trim_start_matches("banyan_").replace('_', "-");
