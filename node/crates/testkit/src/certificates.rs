@@ -1,5 +1,5 @@
-//! Certificates for tests: a CA, a revocation list and the certificates that the CA issues, in files that can be
-//! replaced. A failure to create or write one ends the test.
+//! Test certificates: a CA, its revocation list and the certificates that it issues, in replaceable files. A failure to
+//! create or write a file panics.
 
 use std::fmt;
 use std::fs;
@@ -15,7 +15,7 @@ use tempfile::TempDir;
 /// Serial number of the edges' first certificate.
 const EDGE: u64 = 1;
 
-/// A factory for devices, with a CA for devices and edges.
+/// A simulated device manufacturer, whose CA issues certificates for devices and edges.
 pub struct Factory {
     folder: TempDir,
     new_key: fn() -> KeyPair,
@@ -24,7 +24,7 @@ pub struct Factory {
 
 impl Factory {
     /// Creates a CA and the files that a server needs: `ca.pem`, `edge.pem`, `edge.key`, and an empty `crl.pem`.
-    #[allow(clippy::new_without_default, reason = "a new one differs from every other")]
+    #[allow(clippy::new_without_default, reason = "every instance has its own CA")]
     pub fn new() -> Factory {
         Factory::with_name("factory")
     }
@@ -45,7 +45,7 @@ impl Factory {
         ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         ca.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let ca = CertifiedIssuer::self_signed(ca, new_key()).expect("a certificate");
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let factory = Factory { folder, new_key, ca };
         factory.write("ca.pem", &factory.ca.pem());
         factory.issue_edge(EDGE);
@@ -64,8 +64,8 @@ impl Factory {
         self.issue(name, serial, |wanted| wanted.subject_alt_names = alt_names(&[&uri]));
     }
 
-    /// Issues a certificate and key with the changes that `change` makes. The name is the certificate's commonName and
-    /// that of the files.
+    /// Issues a certificate and key after applying `change` to the parameters. `name` is both the commonName and the
+    /// base name of the files.
     pub fn issue(&self, name: &str, serial: u64, change: impl FnOnce(&mut CertificateParams)) {
         let key = (self.new_key)();
         let mut certificate = CertificateParams::default();
@@ -98,7 +98,7 @@ impl Factory {
         self.write("crl.pem", &list.signed_by(&self.ca).expect("a list").pem().expect("PEM"));
     }
 
-    /// Returns the folder of the files.
+    /// Returns the directory that contains the files.
     pub fn folder(&self) -> PathBuf {
         self.folder.path().to_owned()
     }
@@ -116,8 +116,8 @@ impl Factory {
     /// Replaces the file atomically, as an operator should.
     pub fn write(&self, name: &str, text: &str) {
         let new = self.path(&format!("{name}.new"));
-        fs::write(&new, text).expect("the folder can be written");
-        fs::rename(new, self.path(name)).expect("the folder can be written");
+        fs::write(&new, text).expect("the directory is writable");
+        fs::rename(new, self.path(name)).expect("the directory is writable");
     }
 }
 

@@ -1,7 +1,7 @@
 //! A minimal HTTP/1.1 client: one persistent connection, one request at a time.
 //!
-//! The load generator shares two cores with the programs that it measures, so its client must cost almost nothing:
-//! callers prepare requests as bytes, and responses are parsed in place. The devices of the tests use it, too.
+//! The load generator shares two cores with the processes that it measures, so its client must be very cheap: callers
+//! prepare requests as bytes, and responses are parsed in place. The tests' simulated devices also use this client.
 
 use std::time::Duration;
 
@@ -11,8 +11,8 @@ use tokio::net::TcpStream;
 /// Maximum size of a response; a test that needs more is wrong.
 const ANSWER_BYTES_MAX: usize = 256 << 20;
 
-/// Reason why a request got no response. Unless the connection could not be opened, the request may have been carried
-/// out.
+/// The reason why a request got no response. Unless the connection could not be opened, the request may have been
+/// executed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// Nothing was sent.
@@ -24,26 +24,26 @@ pub enum Error {
         #[source]
         source: std::io::Error,
     },
-    /// The connection broke under the request.
-    #[error("connection broke")]
+    /// The connection failed during the request.
+    #[error("connection lost")]
     Broken(#[source] std::io::Error),
     /// The connection was closed before the response was complete.
-    #[error("connection closed before the answer was complete")]
+    #[error("connection closed before the response was complete")]
     Closed,
     /// The response is not valid HTTP/1.1.
-    #[error("answer is not HTTP/1.1: {0}")]
+    #[error("response is not valid HTTP/1.1: {0}")]
     Malformed(&'static str),
-    /// There was no response in time.
-    #[error("no answer within {0:?}")]
+    /// The request timed out.
+    #[error("no response within {0:?}")]
     TimedOut(Duration),
 }
 
-/// The head of a response, as far as the client itself needs it.
+/// The parts of a response head that the client itself needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Head {
     /// Status code.
     pub status: u16,
-    /// Length of the status line and headers in octets, including the empty line.
+    /// Length of the status line and headers in bytes, including the empty line.
     pub head_bytes: usize,
     body: BodyLength,
     close: bool,
@@ -67,7 +67,7 @@ pub struct Answer<'a> {
 }
 
 impl Answer<'_> {
-    /// Returns the first header of this name (in any case), without surrounding blanks.
+    /// Returns the trimmed value of the first header with this name, ignoring case.
     pub fn header(&self, name: &str) -> Option<&str> {
         headers(self.head).find(|(n, _)| n.eq_ignore_ascii_case(name)).map(|(_, value)| value)
     }
@@ -177,7 +177,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     async fn read_more(&mut self) -> Result<usize, Error> {
         if self.buffer.len() > ANSWER_BYTES_MAX {
-            return Err(Error::Malformed("answer is too large"));
+            return Err(Error::Malformed("response is too large"));
         }
         self.stream.read_buf(&mut self.buffer).await.map_err(Error::Broken)
     }
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn half_an_answer_is_an_error() {
+    async fn a_truncated_response_is_an_error() {
         let mut connection = answer_with(b"HTTP/1.1 200 OK\r\ncontent-length: 30\r\n\r\nabc").await;
         assert!(matches!(connection.send(b"GET / HTTP/1.1\r\n\r\n", false).await, Err(Error::Closed)));
         assert!(!connection.is_open());

@@ -4,7 +4,7 @@
 //! official schemas, and [`mqtt`] encodes packets. With their features, `wait` polls for a condition, `certificates` issues
 //! certificates, and `clients` adds an HTTP/1.1 client (`http`) and an MQTT client (in [`mqtt`]).
 //!
-//! This crate is internal. It uses no other crate of the project, and no program links it.
+//! This crate is internal. It depends on no other crate of the project, and no shipped binary links it.
 
 #[cfg(feature = "certificates")]
 pub mod certificates;

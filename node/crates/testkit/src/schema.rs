@@ -13,7 +13,7 @@ pub const V2: &str = "v211";
 /// The edition V1.1.1.
 pub const V1: &str = "v111";
 
-/// Returns the validator's message for each invalid one of these named documents. Reports a skip if it cannot validate.
+/// Returns the validator's message for each invalid document. Reports a skip if the validator is unavailable.
 pub fn violations<'a>(edition: &str, documents: impl IntoIterator<Item = (String, &'a [u8])>) -> Vec<String> {
     let Some(validator) = skip::shared("tools/xsd-check") else { return Vec::new() };
     if !skip::has_program("xmllint", "libxml2-utils") {

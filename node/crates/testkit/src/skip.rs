@@ -34,7 +34,7 @@ fn is_allowed(prerequisite: &str, allowed: Option<&str>) -> bool {
     allowed.is_none_or(|list| list.split(',').any(|name| name == prerequisite))
 }
 
-/// Returns true if a program is installed. Otherwise it reports a skip that names the Debian package.
+/// Returns true if a command is installed. Otherwise, reports a skip that names the Debian package.
 pub fn has_program(program: &str, package: &str) -> bool {
     let mut command = Command::new(program);
     command.arg("--version").stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());

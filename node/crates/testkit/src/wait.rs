@@ -16,7 +16,7 @@ pub async fn eventually<T, E: Display>(
     mut attempt: impl AsyncFnMut() -> Result<T, E>,
 ) -> T {
     let start = Instant::now();
-    let mut last_error = "the first attempt has not ended".to_owned();
+    let mut last_error = "the first attempt has not finished".to_owned();
     while start.elapsed() <= timeout {
         match timeout_at(start + timeout, attempt()).await {
             Ok(Ok(value)) => return value,
@@ -28,7 +28,7 @@ pub async fn eventually<T, E: Display>(
     panic!("timeout after {timeout:?}: {last_error}");
 }
 
-/// Waits up to [`TIMEOUT`] until `value` returns one.
+/// Waits up to [`TIMEOUT`] until `value` returns `Some`.
 pub async fn until_some<T>(what: &str, mut value: impl FnMut() -> Option<T>) -> T {
     eventually(TIMEOUT, async || value().ok_or(what)).await
 }
@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    #[should_panic(expected = "timeout after 30s: the first attempt has not ended")]
+    #[should_panic(expected = "timeout after 30s: the first attempt has not finished")]
     async fn an_attempt_that_hangs_fails_the_test() {
         until_async("a response", std::future::pending).await;
     }

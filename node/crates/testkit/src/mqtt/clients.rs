@@ -1,6 +1,6 @@
 //! MQTT 3.1.1 clients. The caller decides when a message is acknowledged, and sets all timeouts.
 //!
-//! An operation fails if the connection ends, or if the server rejects it or sends an unexpected packet.
+//! An operation fails if the connection closes, or if the server rejects the operation or sends an unexpected packet.
 
 use std::collections::VecDeque;
 use std::io;
