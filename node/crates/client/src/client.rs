@@ -282,5 +282,5 @@ pub(crate) fn unexpected(answer: &answer::What) -> RequestError {
         answer::What::Policies(_) => "policies",
         _ => "response",
     };
-    RequestError::Answer(ConversionError::Unknown { what: kind, value: "does not match the request".to_owned() })
+    RequestError::Answer(ConversionError::Unknown { what: kind, value: "unexpected response".to_owned() })
 }

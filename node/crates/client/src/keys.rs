@@ -385,5 +385,5 @@ fn unexpected_kind(answer: &keys_answer::Kind) -> RequestError {
         keys_answer::Kind::TokenRevoked(_) => "token revoked",
         keys_answer::Kind::Refused(_) => "rejected",
     };
-    RequestError::Answer(ConversionError::Unknown { what, value: "does not match the request".to_owned() })
+    RequestError::Answer(ConversionError::Unknown { what, value: "unexpected response".to_owned() })
 }
