@@ -1,5 +1,5 @@
-//! Cost of a request's representation: decoding a contentInstance POST of 256 octets, encoding its answer, and the same
-//! for a container. `cargo bench -p banyan-codec`.
+//! Benchmarks the codec: decoding a 256-byte contentInstance POST, encoding its response, and the same for a container.
+//! Run with `cargo bench -p banyan-codec`.
 
 use banyan_codec::{Expect, Format, Limits, decode, encode_body};
 use banyan_model::Body;
@@ -8,7 +8,7 @@ use std::fmt;
 
 const DATA: &str = "PHQ+MjEuNTwvdD4=";
 
-/// A representation as it is sent.
+/// A representation in its wire format.
 struct Sample {
     name: &'static str,
     format: Format,

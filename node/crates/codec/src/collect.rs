@@ -1,5 +1,5 @@
-//! Collects the fields of one element or object while it is read: checks duplicates, alternatives and limits, and
-//! restores the order.
+//! Collects the fields of one element or object during parsing. Checks duplicates, choices and limits, and restores the
+//! schema order.
 
 use crate::schema::{self, Fields};
 use banyan_model::{
@@ -9,10 +9,10 @@ use banyan_model::{
 };
 use std::borrow::Cow;
 
-/// Reason why a value is refused, without the name of its element.
+/// The reason for rejecting a value, without the element name.
 pub(crate) type Reason = Cow<'static, str>;
 
-/// Values by their position in the tables.
+/// Field values, keyed by their index in the tables.
 pub(crate) struct Collector {
     fields: Fields,
     values: Vec<(usize, Value)>,
@@ -29,7 +29,7 @@ impl Collector {
         Collector { fields, values: Vec::new(), seen: 0, hint: 0, run: 0 }
     }
 
-    /// Returns the first field that `is_it` accepts, beginning at the last one found and wrapping around.
+    /// Returns the first field that matches `is_it`. The search starts at the previous match and wraps around.
     pub(crate) fn find(&mut self, is_it: impl Fn(&FieldDef) -> bool) -> Option<usize> {
         let len = self.fields.len();
         let index = (self.hint..len).chain(0..self.hint).find(|&index| is_it(self.fields.get(index)))?;
@@ -52,9 +52,9 @@ impl Collector {
         let field = self.fields.get(index);
         if self.seen & (1 << index) != 0 {
             match field.max {
-                Some(1) => return Err("stands more than once".into()),
+                Some(1) => return Err("appears more than once".into()),
                 Some(max) if self.values.iter().filter(|(at, _)| *at == index).count() >= max as usize => {
-                    return Err(format!("stands more than {max} times").into());
+                    return Err(format!("appears more than {max} times").into());
                 }
                 _ => {}
             }
@@ -62,7 +62,7 @@ impl Collector {
             && let Some((other, _)) =
                 self.values.iter().find(|(at, _)| self.fields.get(*at).choice == field.choice)
         {
-            return Err(format!("excludes {}", self.fields.get(*other).name).into());
+            return Err(format!("cannot be combined with {}", self.fields.get(*other).name).into());
         }
         Ok(())
     }
@@ -94,7 +94,7 @@ impl Collector {
         let entry = self.values.iter().find(|(at, _)| *at == index);
         match (entry, self.fields.get(index).max) {
             (Some((_, Value::Any(holder))), Some(max)) if holder.children.len() >= max as usize => {
-                Err(format!("one element too many (at most {max})").into())
+                Err(format!("too many elements (at most {max})").into())
             }
             _ => Ok(()),
         }
@@ -111,9 +111,9 @@ impl Collector {
         self.values.into_iter().map(|(index, value)| (fields.get(index).name, value)).collect()
     }
 
-    /// Returns the values of a struct, in the order of the tables. A missing list becomes an empty one, and fields that
-    /// V1 lacks are generated (an id from `ordinal`). Any other missing field that the schema requires is an error: its
-    /// name and the reason.
+    /// Returns the values of a struct, in table order. A missing list becomes an empty list, and fields that V1 lacks
+    /// are generated (an id from `ordinal`). For any other missing required field, returns the field name and the
+    /// reason as an error.
     pub(crate) fn finish_struct(
         mut self,
         owner: &str,

@@ -13,7 +13,7 @@ use banyan_model::{
 };
 use bytes::Bytes;
 
-/// Limit for the depth of documents, whatever the configuration says, because the reader is recursive.
+/// Hard limit on nesting depth, regardless of the configuration, because the parser is recursive.
 const DEPTH_MAX: usize = 96;
 
 /// Format of a representation.
@@ -41,8 +41,8 @@ impl Format {
         }
     }
 
-    /// Returns the format of a media type, ignoring parameters (`; charset=utf-8`) and letter case. `text/xml` is XML.
-    /// `None` for other types, which in a contentInstances collection stand for raw content.
+    /// Returns the format of a media type, ignoring parameters (`; charset=utf-8`) and case. `text/xml` counts as XML.
+    /// Returns `None` for other types, which a contentInstances collection treats as raw content.
     pub fn from_media_type(text: &str) -> Option<Format> {
         let essence = text.split(';').next().unwrap_or_default().trim();
         if essence.eq_ignore_ascii_case("application/xml") || essence.eq_ignore_ascii_case("text/xml") {
@@ -64,7 +64,7 @@ pub fn entity_tag(etag: &str, format: Option<Format>) -> String {
     }
 }
 
-/// End of the entity tag of a representation that is compressed by gzip.
+/// Entity tag suffix for a gzip-compressed representation.
 pub const GZIP_MARK: &str = ".gz";
 
 /// True if a tag, without its quotes, belongs to a representation in another format.
@@ -73,7 +73,7 @@ pub fn is_of_other_format(tag: &str, format: Format) -> bool {
     [Format::Xml, Format::Json].into_iter().any(|other| other != format && mark == Some(other.mark()))
 }
 
-/// Format and edition of a written document; a [`Format`] alone stands for V2.1.1.
+/// Format and edition of an encoded document. A [`Format`] alone implies V2.1.1.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 #[allow(missing_docs)]
 pub struct Style {
@@ -87,17 +87,17 @@ impl From<Format> for Style {
     }
 }
 
-/// Limits for the cost of a body. Each one is checked while reading, before memory is allocated for the excess.
+/// Limits on the cost of parsing a body. Each is checked during parsing, before memory is allocated for the excess.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Limits {
-    /// Limit for the whole body in octets; a larger one is refused with `PayloadTooLarge`. Default 4 MiB.
+    /// Maximum body size in bytes. A larger body is rejected with `PayloadTooLarge`. Default 4 MiB.
     pub bytes_max: usize,
-    /// Limit of nested elements (XML) or objects and arrays (JSON). Default 32; the tables need less than 16, and
-    /// values above 96 count as 96.
+    /// Maximum nesting depth of elements (XML) or objects and arrays (JSON). Default 32; the tables need fewer than 16
+    /// levels, and values above 96 count as 96.
     pub depth_max: usize,
-    /// Limit of elements (XML) or values (JSON) in total. Default 65,536.
+    /// Maximum total number of elements (XML) or values (JSON). Default 65,536.
     pub elements_max: usize,
-    /// Limit of attributes on one XML element, including namespace declarations. Default 64.
+    /// Maximum number of attributes on one XML element, including namespace declarations. Default 64.
     pub attributes_max: usize,
 }
 
@@ -113,7 +113,7 @@ pub enum Expect {
     /// A resource, one attribute of a resource (partial addressing) or a message body, whichever the root names.
     #[default]
     Any,
-    /// A representation of this type (or of one that specialises it); another root is malformed.
+    /// A representation of this type or a specialization of it. Any other root is malformed.
     Resource(ResourceType),
     /// The message body with this root element (`notify`, `errorInfo`, ...); another root is malformed.
     Message(&'static str),
@@ -131,7 +131,7 @@ impl Expect {
             (Expect::Resource(expected), _) => expected.name(),
             (Expect::Message(expected), _) => expected,
         };
-        Err(Refusal::attribute(name, format_args!("{expected} was expected")))
+        Err(Refusal::attribute(name, format_args!("wrong root element; expected {expected}")))
     }
 }
 
@@ -146,8 +146,8 @@ pub(crate) enum DocumentContent {
     Message(Struct),
 }
 
-/// Reads a body, without panics and errors. Malformed input becomes [`Body::Malformed`], whose refusal (BAD_REQUEST, or
-/// `PayloadTooLarge` above `bytes_max`) names the element, attribute or member and what was expected. An empty body is
+/// Decodes a body. Never panics or fails: malformed input becomes [`Body::Malformed`], whose error (BAD_REQUEST, or
+/// `PayloadTooLarge` above `bytes_max`) names the element, attribute or member and the expected value. An empty body is
 /// [`Body::None`].
 pub fn decode(format: Format, bytes: &[u8], limits: &Limits, expect: Expect) -> Body {
     if bytes.is_empty() {
@@ -176,13 +176,13 @@ fn document(
         let most = limits.bytes_max;
         return Err(Refusal::new(
             StatusCode::PayloadTooLarge,
-            format!("the body is larger than {most} octets"),
+            format!("the body exceeds the limit of {most} bytes"),
         ));
     }
     // A byte order mark is valid before XML and tolerated before JSON.
     let bytes = bytes.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(bytes);
     let text = std::str::from_utf8(bytes)
-        .map_err(|e| Refusal::new(StatusCode::BadRequest, format!("the body is not UTF-8: {e}")))?;
+        .map_err(|e| Refusal::new(StatusCode::BadRequest, format!("the body is not valid UTF-8: {e}")))?;
     let limits = Limits { depth_max: limits.depth_max.min(DEPTH_MAX), ..*limits };
     match format {
         Format::Xml => xml::decode::document(text, &limits, expect),
@@ -190,14 +190,14 @@ fn document(
     }
 }
 
-/// Limits the length of a refusal, which quotes names from the body.
+/// Truncates and sanitizes an error message, which may quote names from the body.
 pub(crate) fn shorten(info: &mut String) {
     const INFO_MAX: usize = 512;
     if info.len() > INFO_MAX {
         info.truncate(info.floor_char_boundary(INFO_MAX));
         info.push_str("...");
     }
-    // The text may get into a header, a log line and an XML document.
+    // The text may end up in a header, a log line or an XML document.
     if info.contains(char::is_control) {
         *info = info.replace(char::is_control, "\u{FFFD}");
     }
@@ -213,7 +213,7 @@ pub fn decode_content(content_type: &str, bytes: &Bytes, limits: &Limits, expect
         if bytes.len() > limits.bytes_max {
             let most = limits.bytes_max;
             let refusal =
-                Refusal::new(StatusCode::PayloadTooLarge, format!("the body is larger than {most} octets"));
+                Refusal::new(StatusCode::PayloadTooLarge, format!("the body exceeds the limit of {most} bytes"));
             return Body::Malformed(refusal);
         }
         return Body::Raw { content_type: content_type.to_owned(), bytes: bytes.clone() };
@@ -221,7 +221,7 @@ pub fn decode_content(content_type: &str, bytes: &Bytes, limits: &Limits, expect
     match charset(content_type) {
         Some(charset) if !is_utf8(charset) => Body::Malformed(Refusal::new(
             StatusCode::UnsupportedMediaType,
-            "Content-Type: only the charset UTF-8 is accepted",
+            "Content-Type: unsupported charset; use UTF-8",
         )),
         _ => decode(format, bytes, limits, expect),
     }
@@ -235,7 +235,7 @@ fn charset(content_type: &str) -> Option<&str> {
     })
 }
 
-/// True for charsets whose texts are valid UTF-8.
+/// True for UTF-8 and its subsets.
 pub(crate) fn is_utf8(charset: &str) -> bool {
     ["utf-8", "utf8", "us-ascii", "ascii"].iter().any(|name| charset.eq_ignore_ascii_case(name))
 }
@@ -269,7 +269,8 @@ pub fn encode_message(style: impl Into<Style>, message: &Struct) -> Option<Bytes
     }))
 }
 
-/// Writes the body of a primitive. `None` for a body that is no document: `None`, `Raw`, `Readings`, `Malformed`.
+/// Encodes the body of a primitive. Returns `None` if the body is not a document: `None`, `Raw`, `Readings` or
+/// `Malformed`.
 pub fn encode_body(style: impl Into<Style>, body: &Body) -> Option<Bytes> {
     match body {
         Body::Representation(representation) => Some(encode_representation(style, representation)),

@@ -23,7 +23,8 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
 
-/// Reads a simple value, whose shape is a single text. White space around it is ignored, except for xs:string.
+/// Parses a simple value, that is, one represented by a single string. Surrounding whitespace is ignored, except for
+/// xs:string.
 pub(crate) fn read(field: &FieldDef, text: &str) -> Result<Value, Reason> {
     let value = match field.shape {
         Shape::String if !matches!(field.xsd_type, "xs:NMTOKEN" | "xs:token") => Value::Text(text.to_owned()),
@@ -33,18 +34,18 @@ pub(crate) fn read(field: &FieldDef, text: &str) -> Result<Value, Reason> {
                 Shape::String | Shape::Uri => Value::Text(string(field, text)?),
                 Shape::Enum(name) => Value::Text(enumeration(name, text)?.to_owned()),
                 Shape::Datetime => Value::Datetime(
-                    Timestamp::parse(text).ok_or("not an xs:dateTime, such as 2026-12-23T12:00:00Z")?,
+                    Timestamp::parse(text).ok_or("not a valid xs:dateTime; expected a time such as 2026-12-23T12:00:00Z")?,
                 ),
                 Shape::Time if is_time(text) => Value::Text(text.to_owned()),
-                Shape::Time => return Err("not an xs:time".into()),
-                Shape::Duration => Value::Duration(duration(text).ok_or("not an xs:duration")?),
-                Shape::Bool => Value::Bool(boolean(text).ok_or("not an xs:boolean (true, false, 1, 0)")?),
+                Shape::Time => return Err("not a valid xs:time; expected a time such as 12:30:00".into()),
+                Shape::Duration => Value::Duration(duration(text).ok_or("not a valid xs:duration; expected a duration such as PT1H")?),
+                Shape::Bool => Value::Bool(boolean(text).ok_or("not a valid xs:boolean; expected true, false, 1 or 0")?),
                 Shape::Long => Value::Long(integer(field, text)?),
                 Shape::Hex => {
-                    binary(HEXLOWER_PERMISSIVE.decode(text.as_bytes()).map_err(|_| "not xs:hexBinary")?)
+                    binary(HEXLOWER_PERMISSIVE.decode(text.as_bytes()).map_err(|_| "not valid xs:hexBinary")?)
                 }
                 Shape::Base64 => binary(base64(text)?),
-                // The readers take compound shapes apart before.
+                // The decoders handle compound shapes before calling this function.
                 _ => return Err("not a simple value".into()),
             }
         }
@@ -58,7 +59,8 @@ pub(crate) fn write(out: &mut String, field: &FieldDef, value: &Value) {
     // Writing to a String cannot fail.
     let _ = match value {
         Value::Text(text) => out.write_str(text),
-        // Clients get their own times back as they usually write them. Those of the SCL sort as text.
+        // Client-supplied times are returned in the form that clients usually write. Times set by the SCL have a fixed
+        // width, so they sort as text.
         Value::Datetime(at) if at.is_whole_second() && !is_of_scl(field) => write!(out, "{at}"),
         Value::Datetime(at) => write!(out, "{}", at.in_full()),
         Value::Duration(duration) => write_duration(out, *duration),
@@ -75,7 +77,7 @@ pub(crate) fn write(out: &mut String, field: &FieldDef, value: &Value) {
     };
 }
 
-/// True for the times that every SCL sets by itself.
+/// True for the timestamps that the SCL sets itself.
 fn is_of_scl(field: &FieldDef) -> bool {
     matches!(field.name, "creationTime" | "lastModifiedTime")
 }
@@ -94,18 +96,18 @@ pub(crate) fn write_in(out: &mut String, edition: Edition, field: &FieldDef, val
     }
 }
 
-/// True if XML 1.0 can represent this text: no control characters except tab and line ends, no U+FFFE and U+FFFF.
+/// True if XML 1.0 can represent this text: no control characters except tab, CR and LF, and no U+FFFE or U+FFFF.
 pub(crate) fn is_xml_text(text: &str) -> bool {
     let control = |b: u8| b < 0x20 && !matches!(b, b'\t' | b'\n' | b'\r');
-    // The two characters begin with 0xEF.
+    // In UTF-8, U+FFFE and U+FFFF start with 0xEF.
     find_octet(text, |b| control(b) || b == 0xEF).is_none_or(|at| {
         let rest = &text[at..];
         !rest.bytes().any(control) && !rest.contains(['\u{FFFE}', '\u{FFFF}'])
     })
 }
 
-/// Returns the position of the first octet that is wanted. It asks of 32 octets at once whether one is, which the
-/// compiler turns into a few instructions.
+/// Returns the position of the first byte that matches `is_wanted`. Tests 32 bytes at a time, so that the compiler can
+/// vectorize the loop.
 pub(crate) fn find_octet(text: &str, is_wanted: impl Fn(u8) -> bool) -> Option<usize> {
     let octets = text.as_bytes();
     let chunk = octets.chunks(32).position(|chunk| chunk.iter().fold(false, |any, b| any | is_wanted(*b)))?;
@@ -146,7 +148,7 @@ pub(crate) fn base64(text: &str) -> Result<Vec<u8>, Reason> {
     } else {
         BASE64.decode(text)
     };
-    decoded.map_err(|e| format!("not base64: {e}").into())
+    decoded.map_err(|e| format!("not valid base64: {e}").into())
 }
 
 pub(crate) fn write_base64(out: &mut String, bytes: &[u8]) {
@@ -160,10 +162,10 @@ fn binary(bytes: Vec<u8>) -> Value {
 fn string(field: &FieldDef, text: &str) -> Result<String, Reason> {
     let is_nmtoken = |text: &str| !text.is_empty() && text.chars().all(|c| c == ':' || is_name_char(c));
     if field.xsd_type == "xs:NMTOKEN" && !is_nmtoken(text) {
-        return Err("not an xs:NMTOKEN (letters, digits, '.', '-', '_', ':')".into());
+        return Err("not a valid xs:NMTOKEN; use only letters, digits, '.', '-', '_' and ':'".into());
     }
     if field.xsd_type == "xs:anyURI" && !uri::is_any_uri(text) {
-        return Err("not an xs:anyURI".into());
+        return Err("not a valid xs:anyURI".into());
     }
     Ok(text.to_owned())
 }
@@ -174,7 +176,7 @@ fn enumeration(name: &str, text: &str) -> Result<&'static str, Reason> {
     let spelling = values.iter().find(|(v2, v1)| *v2 == text || (!v1.is_empty() && *v1 == text));
     spelling.map(|(v2, _)| *v2).ok_or_else(|| {
         let spellings: Vec<&str> = values.iter().map(|(v2, _)| *v2).collect();
-        format!("not one of {}", spellings.join(", ")).into()
+        format!("must be one of {}", spellings.join(", ")).into()
     })
 }
 
@@ -188,7 +190,7 @@ fn boolean(text: &str) -> Option<bool> {
 
 /// Parses an integer within the range of its xsd_type. An xs:unsignedLong keeps its 64 bits in the i64.
 fn integer(field: &FieldDef, text: &str) -> Result<i64, Reason> {
-    let number: i128 = text.parse().map_err(|_| "not an integer")?;
+    let number: i128 = text.parse().map_err(|_| "not a valid integer")?;
     let (min, max) = match field.xsd_type {
         "xs:unsignedLong" => (0, i128::from(u64::MAX)),
         "xs:unsignedInt" => (0, i128::from(u32::MAX)),
@@ -196,14 +198,14 @@ fn integer(field: &FieldDef, text: &str) -> Result<i64, Reason> {
         _ => (i128::from(i64::MIN), i128::from(i64::MAX)),
     };
     if !(min..=max).contains(&number) {
-        return Err(format!("out of range ({min} to {max})").into());
+        return Err(format!("{number} is out of range ({min} to {max})").into());
     }
     // The cast wraps for unsignedLong as intended; all other types fit into i64 after the check above.
     Ok(number as i64)
 }
 
-/// Checks the facets of the tables. `pattern` is ignored: one of the two patterns refuses every value of its own type
-/// (node/crates/model/tables/README.md, doubt 6).
+/// Checks the facets from the tables. `pattern` is ignored because one of the two patterns rejects every value of its
+/// own type (node/crates/model/tables/README.md, doubt 6).
 fn facets(field: &FieldDef, value: &Value) -> Result<(), Reason> {
     for facet in field.facet.split(';').filter(|f| !f.is_empty()) {
         let Some((name, Ok(bound))) = facet.split_once('=').map(|(name, bound)| (name, bound.parse::<i64>()))
@@ -223,7 +225,7 @@ fn facets(field: &FieldDef, value: &Value) -> Result<(), Reason> {
             _ => true,
         };
         if !holds {
-            return Err(format!("does not keep {facet}").into());
+            return Err(format!("violates the constraint {facet}").into());
         }
     }
     Ok(())

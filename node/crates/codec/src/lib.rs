@@ -1,11 +1,11 @@
-//! Converts between XML or JSON bodies and model values. Both directions use the tables of `model::tables`: no rule
-//! here depends on a resource type, so a new row of the tables needs no new code.
+//! Converts between XML or JSON bodies and model values. Both directions are driven by `model::tables`: no rule here
+//! depends on a resource type, so a new table row needs no new code.
 //!
-//! Reading is liberal in details without meaning (prefixes, qualification, order, V1 spellings) and strict in the
-//! others (unknown names, duplicates, two alternatives of one choice): such a body becomes `Body::Malformed` with a
-//! refusal that names the element. No input can make this crate panic or use more memory than [`Limits`] allow;
-//! DOCTYPE, entities other than the five predefined ones and processing instructions are refused. Writing follows the
-//! V2.1.1 schemas exactly: order, qualification, `xsi:type`.
+//! Decoding is lenient about details that carry no meaning (prefixes, qualification, order, V1 spellings) and strict
+//! about the rest (unknown names, duplicates, two alternatives of one choice). An invalid body becomes
+//! `Body::Malformed`, with an error that names the element. No input can make this crate panic or use more memory than
+//! [`Limits`] allows. DOCTYPE, processing instructions and entities other than the five predefined ones are rejected.
+//! Encoding follows the V2.1.1 schemas exactly: order, qualification and `xsi:type`.
 //!
 //! Modes (mandatory, not permitted) are not checked here, because they depend on the method: see `model::validate`.
 //! Standard: TS 102 921, representations (docs/standard/bindings.md 5, 6 and 8b); names, order and types: the tables.

@@ -1,22 +1,22 @@
-//! Documents whose lists are written piece by piece, so that a long collection is never in memory as a whole.
+//! Streams documents with long lists, so that a large collection is never held in memory.
 //!
-//! The writers of both formats write the document as usual and report where its lists end. The text after that position
-//! is held back until all entries have come. So the pieces make up the same octets as the whole document, except for a
-//! list that stays empty, which XML then writes with a separate end tag.
+//! Both encoders write the document as usual and report where its lists end. The text after each list is held back
+//! until all its entries have been written. The concatenated chunks are therefore byte-identical to the complete
+//! document, except that XML writes an empty list with a separate end tag.
 
 use crate::{Format, Style, json, schema, xml};
 use banyan_model::{Body, Representation, Value, tables::FieldDef, value::NamedReference};
 use bytes::Bytes;
 
-/// Body parts that have lists.
+/// A body that contains lists.
 #[derive(Clone, Copy)]
 pub(crate) enum ListHolder<'a> {
     Representation(&'a Representation),
-    /// One list alone.
+    /// A single list attribute.
     Attribute(&'static FieldDef, &'a Value),
 }
 
-/// End of a list in a written document, before its end tag or bracket.
+/// The insertion point at the end of an encoded list, before its end tag or bracket.
 pub(crate) struct Gap {
     pub(crate) list: &'static str,
     pub(crate) at: usize,
@@ -24,20 +24,19 @@ pub(crate) struct Gap {
     pub(crate) any: bool,
 }
 
-/// An unfinished document. Its lists come in the order in which the document names them, which is the same in both
-/// editions.
+/// A document that is being streamed. Its lists must be written in document order, which is the same in both editions.
 #[derive(Debug)]
 pub struct OpenDocument {
     style: Style,
-    /// Name of each list, whether it has entries so far, and the text between it and the next one.
+    /// For each list: its name, whether it has entries yet, and the text between it and the next list.
     lists: Vec<(&'static str, bool, Bytes)>,
     /// Index of the open list.
     at: usize,
 }
 
 impl OpenDocument {
-    /// Begins a document with the entries of the first list in `body`, and returns the part that can be sent. `None` if
-    /// the body is no document with lists.
+    /// Starts a document with the entries of the first list in `body`, and returns the first chunk to send. Returns
+    /// `None` if the body is not a document with lists.
     pub fn begin(style: impl Into<Style>, body: &Body) -> Option<(OpenDocument, Bytes)> {
         let style = style.into();
         let listed = match body {
@@ -56,8 +55,8 @@ impl OpenDocument {
         Some((OpenDocument { style, lists: lists.collect(), at: 0 }, text.slice(..first)))
     }
 
-    /// Returns the text for further entries of a list. Empty if the document does not have the list, which the edition
-    /// may lack. `None` if the list has ended already.
+    /// Encodes additional entries of a list. The result is empty if the document has no such list, for example because
+    /// the edition lacks it. Returns `None` if the list is already closed.
     pub fn entries(&mut self, list: &str, entries: &[NamedReference]) -> Option<Bytes> {
         let Some(at) = self.lists.iter().position(|(known, ..)| *known == list) else {
             return Some(Bytes::new());
@@ -76,7 +75,7 @@ impl OpenDocument {
         Some(text.into())
     }
 
-    /// Returns the end of the document.
+    /// Returns the final chunk of the document.
     pub fn end(self) -> Bytes {
         self.lists.iter().skip(self.at).flat_map(|(_, _, after)| after.iter().copied()).collect()
     }

@@ -4,9 +4,9 @@ use crate::{Format, Style, encode_message};
 use banyan_model::{StatusCode, Value, value::Struct};
 use bytes::Bytes;
 
-/// Returns the name of a status in the schema's enumeration StatusCode. A status that the enumeration lacks is written
-/// as the nearest one: CREATED as STATUS_OK, 402 as STATUS_PERMISSION_DENIED (docs/standard/sources.md D-5), 304, 412
-/// and 413 as STATUS_BAD_REQUEST.
+/// Returns the name of a status in the schema's StatusCode enumeration. A status that the enumeration lacks maps to the
+/// closest value: CREATED to STATUS_OK, 402 to STATUS_PERMISSION_DENIED (docs/standard/sources.md D-5), and 304, 412
+/// and 413 to STATUS_BAD_REQUEST.
 pub fn status_name(status: StatusCode) -> &'static str {
     match status {
         StatusCode::Ok | StatusCode::Created => "STATUS_OK",
@@ -52,7 +52,7 @@ pub fn error_info(style: impl Into<Style>, status: StatusCode, info: &str) -> By
     message(style.into(), Struct { name: "ErrorInfo", fields })
 }
 
-/// Content of a notify.
+/// Content of a notification.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum NotifyContent {
     /// No content (noRepresentation).
@@ -63,8 +63,9 @@ pub enum NotifyContent {
     TimeoutReason(String),
 }
 
-/// Returns a notify. A document must be the output of [`crate::encode_representation`] or (in a final notify)
-/// [`error_info`] **in the same format**; it is included in Base64 with the format as xmime:contentType.
+/// Encodes a `notify` message. A document must be the output of [`crate::encode_representation`] or, in a final
+/// notification, of [`error_info`] **in the same format**. The document is embedded as Base64, with the format as
+/// xmime:contentType.
 pub fn notify(
     style: impl Into<Style>,
     status: StatusCode,
@@ -75,7 +76,7 @@ pub fn notify(
     message(style, notify_body(style.format, status, carried, subscription_reference))
 }
 
-/// Returns a notify that is not encoded yet, for a receiver inside this SCL.
+/// Builds an unencoded `notify` message for a receiver inside this SCL.
 pub fn notify_body(
     format: Format,
     status: StatusCode,
@@ -95,12 +96,12 @@ pub fn notify_body(
     Struct { name: "Notify", fields }
 }
 
-/// Answer to a request that was accepted earlier (docs/standard/bindings.md 7).
+/// Response to an asynchronous request (docs/standard/bindings.md 7).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ResponseNotify {
     /// Result of the request; CREATED is written as STATUS_OK with a location (docs/standard/sources.md D-2).
     pub status: StatusCode,
-    /// Content-Type and body of the answer: a resource, raw content or, in a refusal, the [`error_info`].
+    /// Content-Type and body of the response: a resource, raw content, or the [`error_info`] of a failed request.
     pub body: Option<(String, Bytes)>,
     /// Value of Location, absolute.
     pub location: Option<String>,
@@ -116,7 +117,7 @@ pub fn response_notify(style: impl Into<Style>, answer: ResponseNotify) -> Bytes
     message(style.into(), response_notify_body(answer))
 }
 
-/// Returns a responseNotify that is not encoded yet, for a receiver inside this SCL.
+/// Builds an unencoded responseNotify for a receiver inside this SCL.
 pub fn response_notify_body(answer: ResponseNotify) -> Struct {
     let ResponseNotify { status, body, location, etag, last_modified } = answer;
     let mut fields = vec![("statusCode", Value::Text(status_name(status).to_owned()))];
@@ -140,7 +141,7 @@ mod tests {
     use banyan_model::Body;
 
     #[test]
-    fn every_status_has_a_name_of_the_schema() {
+    fn every_status_maps_to_a_name_in_the_schema() {
         let schema = banyan_model::tables::enum_def("StatusCode").unwrap();
         for status in StatusCode::ALL {
             assert!(schema.values.iter().any(|(v2, _)| *v2 == status_name(status)), "{status:?}");
@@ -148,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_final_notify_carries_an_error_info_in_its_own_format() {
+    fn a_final_notification_carries_an_error_info_in_its_own_format() {
         for format in [Format::Xml, Format::Json] {
             let inner = error_info(format, StatusCode::Deleted, "subscribed-to resource deleted");
             let outer = notify(
@@ -179,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_successful_create_is_an_ok_with_its_location() {
+    fn a_successful_create_is_reported_as_ok_with_a_location() {
         for format in [Format::Xml, Format::Json] {
             let created = ResponseNotify {
                 location: Some("http://h/m2m/applications/a?x=1&y=<2>".to_owned()),
@@ -198,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_carries_its_body_whatever_its_media_type() {
+    fn a_response_carries_a_body_of_any_media_type() {
         for format in [Format::Xml, Format::Json] {
             let refused = error_info(Format::Json, StatusCode::NotFound, "no such resource");
             for (status, content_type, bytes) in [

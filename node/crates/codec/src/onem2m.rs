@@ -1,5 +1,5 @@
-//! The JSON of oneM2M (docs/standard/onem2m/requests.md 4): bodies that create and change resources, representations, and
-//! notifications. The model has the names and the tables.
+//! The oneM2M JSON serialization (docs/standard/onem2m/requests.md 4): CREATE and UPDATE bodies, representations, and
+//! notifications. The model crate defines the names and tables.
 
 mod body;
 mod content;
@@ -14,18 +14,18 @@ pub use body::{link, set_member_type};
 
 use banyan_model::{Scl, onem2m::id::CseNames};
 
-/// Turns stored JSON of a client into a value.
+/// Converts JSON that a client stored into a value.
 type JsonReader = fn(&[u8]) -> Option<serde_json::Value>;
 
-/// The way in which one client is read and answered.
+/// Determines how requests from one client are parsed and how its responses are formatted.
 #[derive(Clone, Copy, Debug)]
 pub struct Dialect<'a> {
     /// The names of the CSE.
     pub names: &'a CseNames,
-    /// The names of the same as SCL.
+    /// The names of the same server as an SCL.
     pub scl: &'a Scl,
-    /// True for a client that names no release, or one before 3. Such clients were written for servers that take much, and
-    /// read no fraction of a second.
+    /// True for a legacy client, which specifies no release or one before 3. Such clients were written for lenient
+    /// servers and cannot parse fractional seconds.
     pub is_old: bool,
 }
 

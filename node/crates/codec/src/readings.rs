@@ -1,13 +1,13 @@
-//! Readings: measured values with their time, name and unit, in the forms in which devices, programs and spreadsheets
-//! write them.
+//! Readings: measured values with a time, name and unit, in the formats that devices, applications and spreadsheets
+//! produce.
 //!
-//! A batch of readings is the content of one contentInstance and is stored octet by octet, so the same octets are read
-//! twice: [`NewBatch::read`] checks them when they arrive and refuses what is nearly right, [`stored`] reads them again
-//! for every answer and refuses nothing. Content of other kinds has no readings, and that is no error.
+//! A batch of readings is the content of one contentInstance and is stored verbatim, so the same bytes are parsed
+//! twice. [`NewBatch::read`] validates them on arrival and rejects a malformed batch. [`stored`] parses them again for
+//! every response and never fails. Other kinds of content have no readings, which is not an error.
 //!
-//! Times that the content does not name (a value alone, a time relative to now, a clock without a zone) are counted
-//! from a point that only the arrival knows. The [`MeasuredSpan`](banyan_model::readings::MeasuredSpan) that is stored with
-//! the batch tells that point later.
+//! If the content has no absolute time (a bare value, a relative time, or a local time without a zone), times are
+//! relative to a reference that is known only on arrival. The [`MeasuredSpan`](banyan_model::readings::MeasuredSpan)
+//! stored with the batch preserves that reference.
 
 mod batch;
 mod builder;

@@ -1,5 +1,5 @@
-//! Look-ups in the tables that both formats need: the meaning of a root name, the fields of a type, the repeated child
-//! of a list.
+//! Table lookups shared by both formats: the meaning of a root name, the fields of a type, and the repeated child of a
+//! list.
 
 use crate::Edition;
 use banyan_model::{
@@ -15,8 +15,9 @@ pub(crate) const XSI: &str = "http://www.w3.org/2001/XMLSchema-instance";
 pub(crate) const XML: &str = "http://www.w3.org/XML/1998/namespace";
 pub(crate) const XMLNS: &str = "http://www.w3.org/2000/xmlns/";
 
-/// Structs that `xsi:type` may select in place of another: (declared, derived, its V1 name). The derived one has all
-/// fields of the declared one. This is not in the tables but in node/crates/model/tables/README.md, under `struct:NAME`.
+/// Structs that `xsi:type` may substitute for another, as (declared, derived, V1 name of the derived struct). The
+/// derived struct has all fields of the declared one. The tables do not record this; see `struct:NAME` in
+/// node/crates/model/tables/README.md.
 const DERIVED: &[(&str, &str, &str)] = &[
     ("ChannelData", "LongPollingChannelData", ""),
     ("FilterCriteriaType", "ContentInstancesFilterCriteriaType", "ContentInstanceFilterCriteriaType"),
@@ -59,8 +60,8 @@ impl Fields {
     }
 }
 
-/// Returns values with the index of their fields, in the order of the tables. A value that the tables of this edition
-/// lack is left out, since no schema-valid document could contain it.
+/// Returns values with their field indexes, in table order. Values that this edition lacks are omitted, because no
+/// schema-valid document could contain them.
 pub(crate) fn ordered<'v>(
     edition: Edition,
     fields: Fields,
@@ -119,7 +120,7 @@ pub(crate) fn root(name: &str) -> Option<Root> {
         let messages = messages.map(|s| (s.root_element, Root::Message(s)));
         let types = tables::TYPES.iter().filter(|t| t.category != Category::Virtual);
         let types = types.map(|t| (t.name, Root::Resource(t.resource_type)));
-        // An id is never an element in a document, but it is one on its own.
+        // An id is an XML attribute within a resource, but an element when it is addressed on its own.
         let ids = tables::TYPES.iter().flat_map(|t| t.attributes).map(|a| &a.field);
         let ids = ids.filter(|f| f.kind == FieldKind::XmlAttribute).map(|f| (f.name, Root::Attribute(f)));
         ids.chain(inner).chain(attributes).chain(messages).chain(types).collect()
@@ -135,8 +136,8 @@ pub(crate) fn attribute(name: &str) -> Option<&'static FieldDef> {
     }
 }
 
-/// Returns the element for a type: its own, that of the type it specialises (with xsi:type), or the type's name if the
-/// schema declares no element (node/crates/model/tables/README.md, doubt 8).
+/// Returns the element name for a type: its own, that of the type it specializes (with xsi:type), or the type's name if
+/// the schema declares no element (node/crates/model/tables/README.md, doubt 8).
 pub(crate) fn element_name(def: &'static TypeDef) -> &'static str {
     match (def.root_element, def.xsi_type) {
         ("", "") => def.name,
@@ -158,7 +159,7 @@ pub(crate) fn xsi_name(edition: Edition, derived: &'static str) -> &'static str 
     v1.filter(|_| edition == Edition::V1).unwrap_or(derived)
 }
 
-/// Returns the struct that may take the place of `name`, with its V1 name.
+/// Returns the struct that may substitute for `name`, with its V1 name.
 pub(crate) fn derived(name: &str) -> Option<(&'static StructDef, &'static str)> {
     let (_, derived, v1) = DERIVED.iter().find(|(declared, ..)| *declared == name)?;
     Some((tables::struct_def(derived)?, v1))
@@ -195,7 +196,7 @@ pub(crate) fn text_of(inner: &Struct) -> &str {
     }
 }
 
-/// Returns the spelling of an enumeration's value in an edition. A value that V1 lacks stays as it is.
+/// Returns the spelling of an enumeration value in an edition. A value that V1 lacks is returned unchanged.
 pub(crate) fn spelled<'t>(edition: Edition, field: &FieldDef, text: &'t str) -> &'t str {
     match (edition, field.shape) {
         (Edition::V1, Shape::Enum(name)) => {
@@ -207,11 +208,11 @@ pub(crate) fn spelled<'t>(edition: Edition, field: &FieldDef, text: &'t str) -> 
     }
 }
 
-/// Returns the reason for refusing an unknown element or member; `kind` is the one or the other.
+/// Returns the reason for rejecting an unknown element or member. `kind` is "element in" or "member of".
 pub(crate) fn unknown(kind: &str, name: &str, owner: &str) -> String {
     match (owner, name) {
         // V2.1.1 dropped these without a replacement: ignoring them would mislead clients that rely on them.
-        ("filterCriteria", "creator" | "ifMatch") => "a criterion of V1.1.1 that is not supported".to_owned(),
+        ("filterCriteria", "creator" | "ifMatch") => "this V1.1.1 filter criterion is not supported".to_owned(),
         _ => format!("unknown {kind} {owner}"),
     }
 }

@@ -1,4 +1,4 @@
-//! Checks of the fuzz targets: everything that was read can be written in all formats and read back unchanged.
+//! Properties that the fuzz targets check: anything that decodes can be encoded in every format and decoded unchanged.
 
 pub mod onem2m;
 
@@ -8,7 +8,7 @@ use banyan_codec::{
 };
 use banyan_model::{Body, Timestamp};
 
-/// Reads octets as a body of `format`. Panics if the result does not survive writing and reading.
+/// Decodes the input as a body in `format`. Panics if the result does not survive a round trip.
 pub fn read(format: Format, octets: &[u8]) {
     let limits = Limits::default();
     let body = decode(format, octets, &limits, Expect::Any);
@@ -18,12 +18,12 @@ pub fn read(format: Format, octets: &[u8]) {
     for format in [Format::Xml, Format::Json] {
         let Some(written) = encode_body(format, &body) else { continue };
         let again = decode(format, &written, &limits, Expect::Any);
-        // The written form may be longer or deeper and exceed a limit; everything else must come back.
+        // The encoded form may be longer or deeper and exceed a limit. Anything else must round-trip.
         if matches!(again, Body::Malformed(_)) && exceeds(&limits, &written) {
             continue;
         }
-        // XML has fewer characters than JSON, and fewer forms of content; after one conversion nothing may change any
-        // more.
+        // XML allows fewer characters and content forms than JSON, so the first conversion may be lossy. Later ones
+        // must not be.
         let settled = encode_body(format, &again).map(|written| decode(format, &written, &limits, Expect::Any));
         assert_eq!(settled.as_ref(), Some(&again), "{}", String::from_utf8_lossy(&written));
         let _ = encode_body(Style { format, edition: Edition::V1 }, &body);
@@ -35,8 +35,8 @@ fn exceeds(limits: &Limits, written: &[u8]) -> bool {
     written.len() > limits.bytes_max || opened > limits.depth_max
 }
 
-/// Reads octets as a batch of readings; the first one chooses the media type. Panics if the stored batch differs, or if its
-/// readings do not survive writing and reading.
+/// Parses the input as a batch of readings; the first byte selects the media type. Panics if the stored batch differs,
+/// or if its readings do not survive a round trip.
 pub fn readings(octets: &[u8]) {
     const MEDIA_TYPES: [Option<&str>; 6] = [
         None,
@@ -56,7 +56,7 @@ pub fn readings(octets: &[u8]) {
         assert_eq!(readings.first().map(|reading| reading.time), Some(span.first));
         assert_eq!(readings.last().map(|reading| reading.time), Some(span.last));
     }
-    // Earlier times cannot be written in all formats.
+    // Some formats cannot represent earlier times.
     if readings.first().is_none_or(|oldest| oldest.time < Timestamp(300_000_000_000)) {
         return;
     }

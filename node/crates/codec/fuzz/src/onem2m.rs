@@ -1,4 +1,4 @@
-//! The readers of oneM2M: bodies, filters and ids.
+//! Fuzzes the oneM2M parsers for bodies, filters and ids.
 
 use banyan_codec::onem2m::Dialect;
 use banyan_model::{
@@ -12,8 +12,8 @@ use banyan_model::{
     },
 };
 
-/// The first octet chooses the dialect, and the first line after it is a query. The rest is a body. Panics if a resource that was
-/// read cannot be shown, or if a text is the id of a resource that has another one.
+/// Parses the input: the first byte selects the dialect, the rest of the first line is a query, and the remainder is a
+/// body. Panics if a parsed resource cannot be serialized, or if a resource id does not round-trip.
 pub fn read(octets: &[u8]) {
     let Some((choice, rest)) = octets.split_first() else { return };
     let (query, body) = rest.split_at(rest.iter().position(|octet| *octet == b'\n').unwrap_or(0));
@@ -32,7 +32,7 @@ pub fn read(octets: &[u8]) {
     numbers.dedup();
     for mut resource in numbers.into_iter().filter_map(|number| dialect.new_resource(number, body, None, "Cmyself").ok()) {
         resource.set(extra::ADDRESS, Value::Text("/m2m/containers/c".to_owned()));
-        dialect.representation(&resource).expect("what was read can be shown");
+        dialect.representation(&resource).expect("a parsed resource can be serialized");
         if let (Ok(filter), Some(shown)) = (&filter, ShownResource::new(&scl, &names.id, &resource)) {
             filter.matches_alone(&shown);
         }

@@ -28,11 +28,11 @@ type Members<'a> = Vec<(Cow<'a, str>, Node<'a>)>;
 /// Reads a whole document.
 pub(crate) fn document(text: &str, limits: &Limits, expect: Expect) -> Result<DocumentContent, Refusal> {
     let one_member =
-        || Refusal::new(StatusCode::BadRequest, "not an object with one member, named after its type");
+        || Refusal::new(StatusCode::BadRequest, "expected a JSON object with a single member named after the type");
     let Node::Object(members) = reader::read(text, limits)? else { return Err(one_member()) };
     let [(name, node)] = <[_; 1]>::try_from(members).map_err(|_| one_member())?;
     let Some(root) = schema::root(&name) else {
-        return Err(refuse(&name, "no resource, attribute or message of this name"));
+        return Err(refuse(&name, "unknown resource type, attribute or message"));
     };
     expect.admit(&name, root)?;
     match root {
@@ -53,8 +53,8 @@ fn representation(
     Ok(Representation { resource_type, attributes: fields.finish_resource() })
 }
 
-/// Reads a struct, or the derived one if there are fields that only that one has. A struct with text may be a plain
-/// string (V1).
+/// Reads a struct, or its derived struct if any derived-only field is present. In V1, a struct with text may be a plain
+/// string.
 fn structure(
     name: &str,
     node: Node<'_>,
@@ -117,8 +117,8 @@ fn fields(owner: &str, members: Members<'_>, fields: Fields) -> Result<Collector
 fn repeated_nodes<'a>(name: &str, node: Node<'a>, field: &FieldDef) -> Result<Vec<Node<'a>>, Refusal> {
     match node {
         Node::Array(items) if field.max != Some(1) => Ok(items),
-        // A wrapper must be an object; its own reader refuses the array.
-        Node::Array(_) if !is_object(field.shape) => Err(refuse(name, "one value expected, not an array")),
+        // A wrapper must be an object, so its own parser rejects the array.
+        Node::Array(_) if !is_object(field.shape) => Err(refuse(name, "expected a single value, found an array")),
         one => Ok(vec![one]),
     }
 }
@@ -151,7 +151,7 @@ fn value(name: &str, node: Node<'_>, field: &'static FieldDef, ordinal: usize) -
         Shape::Content => content(name, node).map(Value::Content),
         Shape::Struct(def) => {
             // A test of `schema` checks that the tables define every struct they name.
-            let def = tables::struct_def(def).ok_or_else(|| refuse(name, "has no definition"))?;
+            let def = tables::struct_def(def).ok_or_else(|| refuse(name, "has no schema definition"))?;
             structure(name, node, def, ordinal).map(Value::Struct)
         }
         Shape::Resource(resource_type) => {
@@ -174,24 +174,24 @@ fn value(name: &str, node: Node<'_>, field: &'static FieldDef, ordinal: usize) -
     }
 }
 
-/// Reads a text, number or boolean. A string may represent a number or a boolean, but not vice versa.
+/// Reads a string, number or boolean. A string may represent a number or a boolean, but not vice versa.
 fn simple(name: &str, node: Node<'_>, field: &FieldDef) -> Result<Value, Refusal> {
     let numeric = matches!(field.shape, Shape::Long | Shape::Duration | Shape::Bool);
     let text = match node {
         Node::Text(text) => xml_text(name, text)?,
         Node::Integer(number) if numeric => number.to_string().into(),
         Node::Bool(truth) if field.shape == Shape::Bool => truth.to_string().into(),
-        // In JSON 100, 100.0 and 1e2 are the same number. Above 2^53 a float may also stand for neighbouring integers.
+        // In JSON, 100, 100.0 and 1e2 are the same number. Above 2^53 a float no longer identifies a single integer.
         Node::Float(number) if numeric && number.fract() == 0.0 && number.abs() <= FLOAT_EXACT_MAX => {
             format!("{number:.0}").into()
         }
         Node::Float(_) if field.shape == Shape::Long => {
-            return Err(refuse(name, "not an integer of 64 bits"));
+            return Err(refuse(name, "not a valid 64-bit integer"));
         }
-        Node::Integer(_) | Node::Float(_) => return Err(refuse(name, "a string was expected, not a number")),
-        Node::Bool(_) => return Err(refuse(name, "a boolean was not expected")),
-        Node::Null => return Err(refuse(name, "is null; leave it out instead")),
-        Node::Array(_) | Node::Object(_) => return Err(refuse(name, "one simple value expected")),
+        Node::Integer(_) | Node::Float(_) => return Err(refuse(name, "expected a string, found a number")),
+        Node::Bool(_) => return Err(refuse(name, "must not be a boolean")),
+        Node::Null => return Err(refuse(name, "must not be null; omit it instead")),
+        Node::Array(_) | Node::Object(_) => return Err(refuse(name, "expected a scalar value, found an array or object")),
     };
     lexical::read(field, &text).map_err(|why| refuse(name, why))
 }
@@ -237,8 +237,8 @@ fn reference(name: &str, node: Node<'_>) -> Result<NamedReference, Refusal> {
     Ok(NamedReference { id: id.into_owned(), uri: uri.unwrap_or_default().into_owned() })
 }
 
-/// Reads content. V2: binaryContent or textContent; V1: Base64 under `$t` or as the plain value. OpenMTC sends both
-/// forms at once; then the V1 text must have the same content.
+/// Reads content: binaryContent or textContent in V2, Base64 under `$t` or as a plain string in V1. OpenMTC sends both
+/// forms together, in which case they must match.
 fn content(name: &str, node: Node<'_>) -> Result<Content, Refusal> {
     let members = match node {
         Node::Text(_) => vec![(TEXT.into(), node)],
@@ -258,23 +258,23 @@ fn content(name: &str, node: Node<'_>) -> Result<Content, Refusal> {
             }
             (TEXT, _) => v1 = Some(base64(node)?),
             ("binaryContent", false) => v2 = Some((ContentForm::Binary, base64(node)?)),
-            // Characters that XML lacks are allowed: the XML encoder then uses binaryContent.
+            // Characters that XML forbids are allowed, because the XML encoder falls back to binaryContent.
             ("textContent", false) => {
                 v2 = Some((ContentForm::Text, string(&member, node)?.into_owned().into()))
             }
             ("binaryContent" | "textContent", true) => {
-                return Err(refuse(&member, "content holds one of binaryContent and textContent"));
+                return Err(refuse(&member, "content must have exactly one binaryContent or textContent"));
             }
             _ => return Err(refuse(&member, "unknown member of content")),
         }
     }
     let (form, bytes) = match (v2, v1) {
         (Some((_, bytes)), Some(v1)) if bytes != v1 => {
-            return Err(refuse(TEXT, "says something else than the content beside it"));
+            return Err(refuse(TEXT, "does not match binaryContent or textContent"));
         }
         (Some(v2), _) => v2,
         (None, Some(v1)) => (ContentForm::Binary, v1),
-        (None, None) => return Err(refuse(name, "one of binaryContent and textContent is missing")),
+        (None, None) => return Err(refuse(name, "requires binaryContent or textContent")),
     };
     Ok(Content { content_type, bytes, form })
 }
@@ -305,7 +305,7 @@ fn element(name: &str, node: Node<'_>) -> Result<Element, Refusal> {
         Node::Integer(number) => element.text = number.to_string(),
         Node::Float(number) => element.text = number.to_string(),
         Node::Text(text) => element.text = xml_text(name, text)?.into_owned(),
-        Node::Array(_) => return Err(refuse(name, "one value expected, not an array")),
+        Node::Array(_) => return Err(refuse(name, "expected a single value, found an array")),
         Node::Object(members) => {
             for (member, node) in members {
                 if let Some(attribute) = member.strip_prefix('@') {
@@ -313,7 +313,7 @@ fn element(name: &str, node: Node<'_>) -> Result<Element, Refusal> {
                     let attribute = if namespace == schema::XML || is_foreign_name(namespace) {
                         xml_text(local, string(&member, node)?)?.into_owned()
                     } else {
-                        return Err(refuse(&member, "its namespace cannot be written"));
+                        return Err(refuse(&member, "uses a reserved namespace"));
                     };
                     element.attributes.push((member[1..].to_owned(), attribute));
                 } else if member == TEXT {
@@ -327,18 +327,18 @@ fn element(name: &str, node: Node<'_>) -> Result<Element, Refusal> {
     Ok(element)
 }
 
-/// Returns the elements that a member of a foreign object represents: one, several of the same name, or those listed
-/// under `$c`.
+/// Returns the elements that a member of a foreign object represents: a single element, several with the same name, or
+/// the elements listed under `$c`.
 fn children(name: &str, node: Node<'_>) -> Result<Vec<Element>, Refusal> {
     if name == CHILDREN {
         let Node::Array(items) = node else {
-            return Err(refuse(name, "must be an array of one-member objects"));
+            return Err(refuse(name, "must be an array of single-member objects"));
         };
         let mut all = Vec::new();
         for item in items {
             for (name, node) in object(CHILDREN, item)? {
                 if name == CHILDREN {
-                    return Err(refuse(CHILDREN, "cannot stand in itself"));
+                    return Err(refuse(CHILDREN, "cannot be nested directly in itself"));
                 }
                 all.extend(children(&name, node)?);
             }
@@ -347,7 +347,7 @@ fn children(name: &str, node: Node<'_>) -> Result<Vec<Element>, Refusal> {
     }
     let (namespace, local) = clark(name)?;
     if !is_foreign_name(namespace) {
-        return Err(refuse(name, "its namespace cannot be written"));
+        return Err(refuse(name, "uses a reserved namespace"));
     }
     let items = match node {
         Node::Array(items) => items,
@@ -368,7 +368,7 @@ fn clark(name: &str) -> Result<(&str, &str), Refusal> {
     };
     match parts {
         Some((namespace, local)) if is_ncname(local) && is_xml_text(namespace) => Ok((namespace, local)),
-        _ => Err(refuse(name, "not a name or {namespace}name")),
+        _ => Err(refuse(name, "not a valid XML name; expected name or {namespace}name")),
     }
 }
 
@@ -380,20 +380,20 @@ fn is_foreign_name(namespace: &str) -> bool {
 fn object<'a>(name: &str, node: Node<'a>) -> Result<Members<'a>, Refusal> {
     match node {
         Node::Object(members) => Ok(members),
-        _ => Err(refuse(name, "an object was expected")),
+        _ => Err(refuse(name, "expected an object")),
     }
 }
 
 fn string<'a>(name: &str, node: Node<'a>) -> Result<Cow<'a, str>, Refusal> {
     match node {
         Node::Text(text) => Ok(text),
-        _ => Err(refuse(name, "a string was expected")),
+        _ => Err(refuse(name, "expected a string")),
     }
 }
 
-/// Checks that a text can also be written in XML, since it will be stored.
+/// Checks that XML can represent a string, because stored values are served in both formats.
 fn xml_text<'a>(name: &str, text: Cow<'a, str>) -> Result<Cow<'a, str>, Refusal> {
-    if is_xml_text(&text) { Ok(text) } else { Err(refuse(name, "a character that XML does not allow")) }
+    if is_xml_text(&text) { Ok(text) } else { Err(refuse(name, "contains a character that XML does not allow")) }
 }
 
 fn refuse(name: &str, why: impl std::fmt::Display) -> Refusal {

@@ -30,7 +30,8 @@ pub(crate) fn message(edition: Edition, def: &'static StructDef, message: &Struc
     document(edition, def.root_element, |writer| writer.object(Fields::Struct(def.fields), &message.fields))
 }
 
-/// Returns the document for a representation, or one list of it, whose lists continue, and the positions where they do.
+/// Encodes a representation, or one of its lists, for streaming. Returns the document and the offsets at which more
+/// list entries can be inserted.
 pub(crate) fn open(edition: Edition, of: ListHolder<'_>) -> (String, Vec<Gap>) {
     let mut writer = Writer { gaps: Some(Vec::new()), ..Writer::new(edition) };
     match of {
@@ -44,7 +45,7 @@ pub(crate) fn open(edition: Edition, of: ListHolder<'_>) -> (String, Vec<Gap>) {
     (writer.out, writer.gaps.unwrap_or_default())
 }
 
-/// Returns further entries of a list; `first` is true if it has none yet.
+/// Encodes additional list entries. `first` is true if the list is still empty.
 pub(crate) fn entries(edition: Edition, entries: &[NamedReference], first: bool) -> String {
     let mut writer = Writer::new(edition);
     for (at, entry) in entries.iter().enumerate() {
@@ -65,7 +66,7 @@ fn document(edition: Edition, root: &str, write: impl FnOnce(&mut Writer)) -> St
 struct Writer {
     edition: Edition,
     out: String,
-    /// Ends of the written lists, if they continue.
+    /// End offsets of the lists written so far. Only tracked when streaming.
     gaps: Option<Vec<Gap>>,
 }
 
@@ -202,7 +203,7 @@ impl Writer {
             self.out.push_str("\"}");
             return;
         }
-        // Octets that are no text are written as binaryContent; a raw text/plain body may contain anything.
+        // Bytes that are not valid UTF-8 are written as binaryContent; a raw text/plain body may contain anything.
         match (content.form, std::str::from_utf8(&content.bytes)) {
             (ContentForm::Text, Ok(text)) => {
                 self.name("textContent");
@@ -240,7 +241,7 @@ impl Writer {
     fn children(&mut self, children: &[Element]) {
         let is_same = |a: &Element, b: &Element| a.name == b.name && a.namespace == b.namespace;
         let groups: Vec<&[Element]> = children.chunk_by(is_same).collect();
-        // An object can have each name once, so a name that returns after another one requires the list form.
+        // Object keys must be unique, so a name that recurs after a different name requires the list form.
         let mut names: Vec<(&str, &str)> =
             groups.iter().map(|g| (g[0].namespace.as_str(), g[0].name.as_str())).collect();
         names.sort_unstable();

@@ -1,5 +1,5 @@
-//! Reads JSON text into a tree that borrows its strings; refuses duplicate members and excessive depth or size while
-//! reading.
+//! Parses JSON into a tree that borrows its strings. Rejects duplicate members and excessive depth or size during
+//! parsing.
 
 use crate::Limits;
 use banyan_model::{Refusal, StatusCode};
@@ -22,7 +22,7 @@ pub(super) enum Node<'a> {
 /// Reads a whole JSON text.
 pub(super) fn read<'a>(text: &'a str, limits: &Limits) -> Result<Node<'a>, Refusal> {
     let ill_formed =
-        |e: serde_json::Error| Refusal::new(StatusCode::BadRequest, format!("not acceptable JSON: {e}"));
+        |e: serde_json::Error| Refusal::new(StatusCode::BadRequest, format!("invalid JSON: {e}"));
     let values = Cell::new(0);
     let mut deserializer = serde_json::Deserializer::from_str(text);
     let seed = Seed { limits, values: &values, depth: 0 };
@@ -112,13 +112,13 @@ impl<'de> Visitor<'de> for Seed<'_> {
             members.push((name, map.next_value_seed(inner)?));
         }
         match duplicate(&members) {
-            Some(name) => Err(de::Error::custom(format_args!("{name}: stands more than once"))),
+            Some(name) => Err(de::Error::custom(format_args!("{name}: appears more than once"))),
             None => Ok(Node::Object(members)),
         }
     }
 }
 
-/// Returns a name that occurs twice. A few members are compared with each other, many are sorted first.
+/// Returns a duplicate member name, if any. Small objects are compared pairwise; large ones are sorted first.
 fn duplicate<'m>(members: &'m [(Cow<'_, str>, Node<'_>)]) -> Option<&'m str> {
     if members.len() <= 16 {
         let repeated = |at: &usize| members[..*at].iter().any(|(name, _)| *name == members[*at].0);

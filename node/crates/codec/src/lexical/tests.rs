@@ -17,7 +17,7 @@ fn field(shape: Shape, xsd_type: &'static str, facet: &'static str) -> FieldDef 
     }
 }
 
-/// Reads a text and writes it again; returns the result or the error.
+/// Parses and re-encodes a string. Returns the result or the error.
 fn through(field: &FieldDef, text: &str) -> String {
     match read(field, text) {
         Ok(value) => {
@@ -37,8 +37,8 @@ fn check(field: FieldDef, pairs: &[(&str, &str)]) {
 }
 
 #[test]
-fn durations_are_read_in_both_editions_forms_and_written_in_the_shortest() {
-    const NO: &str = "error: not an xs:duration";
+fn durations_are_parsed_in_both_editions_and_written_in_the_shortest_form() {
+    const NO: &str = "error: not a valid xs:duration; expected a duration such as PT1H";
     check(
         field(Shape::Duration, "xs:duration", ""),
         &[
@@ -76,7 +76,7 @@ fn durations_are_read_in_both_editions_forms_and_written_in_the_shortest() {
 
 #[test]
 fn date_times_are_written_in_utc() {
-    const NO: &str = "error: not an xs:dateTime, such as 2026-12-23T12:00:00Z";
+    const NO: &str = "error: not a valid xs:dateTime; expected a time such as 2026-12-23T12:00:00Z";
     check(
         field(Shape::Datetime, "xs:dateTime", ""),
         &[
@@ -106,7 +106,7 @@ fn date_times_are_written_in_utc() {
 }
 
 #[test]
-fn times_of_the_scl_always_have_three_decimals() {
+fn timestamps_set_by_the_scl_always_have_three_decimals() {
     for (name, whole, other) in [
         ("expirationTime", "2099-01-01T00:00:00Z", "2099-01-01T00:00:00.500Z"),
         ("creationTime", "2099-01-01T00:00:00.000Z", "2099-01-01T00:00:00.500Z"),
@@ -118,30 +118,30 @@ fn times_of_the_scl_always_have_three_decimals() {
 }
 
 #[test]
-fn numbers_keep_to_the_width_of_their_type() {
+fn integers_must_be_within_the_range_of_their_type() {
     check(
         field(Shape::Long, "xs:long", ""),
         &[
             ("9223372036854775807", "9223372036854775807"),
             ("-9223372036854775808", "-9223372036854775808"),
             (" +7 ", "7"),
-            ("9223372036854775808", "error: out of range (-9223372036854775808 to 9223372036854775807)"),
-            ("1.0", "error: not an integer"),
-            ("1e3", "error: not an integer"),
-            ("0x10", "error: not an integer"),
-            ("", "error: not an integer"),
+            ("9223372036854775808", "error: 9223372036854775808 is out of range (-9223372036854775808 to 9223372036854775807)"),
+            ("1.0", "error: not a valid integer"),
+            ("1e3", "error: not a valid integer"),
+            ("0x10", "error: not a valid integer"),
+            ("", "error: not a valid integer"),
         ],
     );
     check(
         field(Shape::Long, "xs:unsignedLong", ""),
         &[
             ("18446744073709551615", "18446744073709551615"),
-            ("-1", "error: out of range (0 to 18446744073709551615)"),
+            ("-1", "error: -1 is out of range (0 to 18446744073709551615)"),
         ],
     );
     check(
         field(Shape::Long, "m2m:BatteryLevel", "min=0;max=100"),
-        &[("100", "100"), ("101", "error: does not keep max=100"), ("-1", "error: does not keep min=0")],
+        &[("100", "100"), ("101", "error: violates the constraint max=100"), ("-1", "error: violates the constraint min=0")],
     );
 }
 
@@ -151,65 +151,65 @@ fn binaries_are_read_with_white_space_and_without_padding() {
         field(Shape::Base64, "xs:base64Binary", ""),
         &[("PHQ+MjEuNTwvdD4=", "PHQ+MjEuNTwvdD4="), ("PHQ+\r\n  MjEuNTwvdD4", "PHQ+MjEuNTwvdD4="), ("", "")],
     );
-    assert!(through(&field(Shape::Base64, "xs:base64Binary", ""), "a-_b").starts_with("error: not base64"));
+    assert!(through(&field(Shape::Base64, "xs:base64Binary", ""), "a-_b").starts_with("error: not valid base64"));
     check(
         field(Shape::Hex, "xs:hexBinary", "length=2"),
         &[
             ("a5FF", "A5FF"),
-            ("a5f", "error: not xs:hexBinary"),
-            ("a5zz", "error: not xs:hexBinary"),
-            ("a5", "error: does not keep length=2"),
+            ("a5f", "error: not valid xs:hexBinary"),
+            ("a5zz", "error: not valid xs:hexBinary"),
+            ("a5", "error: violates the constraint length=2"),
         ],
     );
 }
 
 #[test]
-fn enumerations_are_read_in_both_spellings_and_written_in_that_of_v2() {
+fn enumerations_accept_both_spellings_and_are_written_as_v2() {
     check(
         field(Shape::Enum("MgmtProtocolType"), "m2m:MgmtProtocolType", ""),
         &[
             ("OMA_DM", "OMA_DM"),
             ("OMA DM", "OMA_DM"),
             (" BBF TR 069\n", "BBF_TR069"),
-            ("SNMP", "error: not one of OMA_DM, BBF_TR069"),
-            ("", "error: not one of OMA_DM, BBF_TR069"),
+            ("SNMP", "error: must be one of OMA_DM, BBF_TR069"),
+            ("", "error: must be one of OMA_DM, BBF_TR069"),
         ],
     );
 }
 
 #[test]
-fn names_and_short_strings_keep_their_facets() {
+fn names_and_short_strings_are_checked_against_their_facets() {
     check(
         field(Shape::String, "xs:NMTOKEN", ""),
         &[
             (" ci-0001 ", "ci-0001"),
-            ("a b", "error: not an xs:NMTOKEN (letters, digits, '.', '-', '_', ':')"),
-            ("a/b", "error: not an xs:NMTOKEN (letters, digits, '.', '-', '_', ':')"),
-            ("", "error: not an xs:NMTOKEN (letters, digits, '.', '-', '_', ':')"),
+            ("a b", "error: not a valid xs:NMTOKEN; use only letters, digits, '.', '-', '_' and ':'"),
+            ("a/b", "error: not a valid xs:NMTOKEN; use only letters, digits, '.', '-', '_' and ':'"),
+            ("", "error: not a valid xs:NMTOKEN; use only letters, digits, '.', '-', '_' and ':'"),
         ],
     );
     check(
         field(Shape::String, "m2m:swVersion", "maxLength=3"),
-        &[("é é", "é é"), ("1.20", "error: does not keep maxLength=3")],
+        &[("é é", "é é"), ("1.20", "error: violates the constraint maxLength=3")],
     );
     check(
         field(Shape::Bool, "xs:boolean", ""),
-        &[("1", "true"), ("false", "false"), ("TRUE", "error: not an xs:boolean (true, false, 1, 0)")],
+        &[("1", "true"), ("false", "false"), ("TRUE", "error: not a valid xs:boolean; expected true, false, 1 or 0")],
     );
     check(
         field(Shape::Time, "xs:time", ""),
         &[
             ("12:30:00", "12:30:00"),
             ("12:30:00.5+01:00", "12:30:00.5+01:00"),
-            ("12:30", "error: not an xs:time"),
-            ("12:60:00", "error: not an xs:time"),
-            ("25:00:00", "error: not an xs:time"),
+            ("12:30", "error: not a valid xs:time; expected a time such as 12:30:00"),
+            ("12:60:00", "error: not a valid xs:time; expected a time such as 12:30:00"),
+            ("25:00:00", "error: not a valid xs:time; expected a time such as 12:30:00"),
         ],
     );
 }
 
 #[test]
-fn text_that_xml_does_not_have_is_found_wherever_it_is() {
+fn characters_that_xml_forbids_are_detected_at_any_position() {
     for before in [0, 1, 31, 32, 33, 64, 100] {
         for (text, expected) in [
             ("", true),
@@ -228,7 +228,7 @@ fn text_that_xml_does_not_have_is_found_wherever_it_is() {
 
 proptest! {
     #[test]
-    fn an_octet_is_found_where_it_first_is(text in "[a-c]{0,100}") {
+    fn the_first_matching_byte_is_found(text in "[a-c]{0,100}") {
         prop_assert_eq!(find_octet(&text, |b| b == b'c'), text.find('c'));
     }
 

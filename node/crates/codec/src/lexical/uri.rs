@@ -1,5 +1,5 @@
-//! Values of xs:anyURI: URI references (RFC 3986). Characters that a URI would have to escape (blanks, non-ASCII
-//! letters, braces) are allowed unescaped; the client that uses the URI escapes them.
+//! Validates xs:anyURI values, which are URI references (RFC 3986). Characters that a URI would have to escape (spaces,
+//! non-ASCII letters, braces) are allowed unescaped; the client that uses the URI escapes them.
 
 /// True if a schema processor accepts the text as xs:anyURI.
 pub(super) fn is_any_uri(text: &str) -> bool {
@@ -27,7 +27,7 @@ fn is_scheme(text: &str) -> bool {
         && text.chars().all(|c| c.is_ascii_alphanumeric() || "+-.".contains(c))
 }
 
-/// True for `[user@]host[:port]`, where the host is a name or something in brackets.
+/// True for `[user@]host[:port]`, where the host is a name or a bracketed literal.
 fn is_authority(text: &str) -> bool {
     let (user, host) = text.split_once('@').unwrap_or(("", text));
     let (host, port) = match host.strip_prefix('[') {
@@ -37,7 +37,7 @@ fn is_authority(text: &str) -> bool {
         },
         None => host.find(':').map_or((host, ""), |at| host.split_at(at)),
     };
-    // 99,999 is no port, but schema processors accept it.
+    // 99,999 is not a valid port, but schema processors accept it.
     let is_port = |digits: &str| matches!(digits.len(), 1..=5) && digits.bytes().all(|b| b.is_ascii_digit());
     let has_port = port.is_empty() || port.strip_prefix(':').is_some_and(is_port);
     consists_of(user, ":") && consists_of(host, "") && has_port
@@ -65,9 +65,9 @@ fn consists_of(text: &str, others: &str) -> bool {
 mod tests {
     use super::is_any_uri;
 
-    /// The same results as libxml2.
+    /// The expected results match libxml2.
     #[test]
-    fn a_uri_reference_is_told_from_what_is_none() {
+    fn only_valid_uri_references_are_accepted() {
         for uri in [
             "",
             "a",

@@ -1,6 +1,7 @@
-//! Reads the bodies that create and change resources, by the tables of oneM2M, into the attributes under which they are stored.
+//! Parses CREATE and UPDATE bodies into stored attributes, using the oneM2M tables.
 //!
-//! Addresses in them mean nothing yet: the edge looks each up, writes its meaning into the reference, and then calls [`link`].
+//! Addresses in a body are still unresolved: the edge resolves each one, writes the result into the reference, and then
+//! calls [`link`].
 
 use super::{
     Dialect,
@@ -30,15 +31,16 @@ const REFERENCES_MAX: usize = 8;
 /// Maximum number of members that are looked up; the operator may allow fewer.
 const MEMBERS_MAX: usize = 10_000;
 
-/// The attributes in a body, unread.
+/// The unparsed attributes of a body.
 pub(super) type Attributes<'a> = BTreeMap<Cow<'a, str>, &'a RawValue>;
 
 impl Dialect<'_> {
-    /// Reads the body that creates a resource of the type with this number. `name`: its name, unless the body has one.
-    /// `originator`: the id for `cr`.
+    /// Parses the CREATE body for resource type `number`. `name` is used if the body specifies no name. `originator` is
+    /// the value for `cr`.
     ///
     /// # Errors
-    /// `NotImplemented` for what the standard has and this release lacks, else `BadRequest`. Each names the cause.
+    /// `NotImplemented` for standard features that this release lacks, otherwise `BadRequest`. The message names the
+    /// cause.
     pub fn new_resource(
         &self,
         number: u32,
@@ -47,13 +49,13 @@ impl Dialect<'_> {
         originator: &str,
     ) -> Result<Representation, Refusal> {
         if !TYPES.iter().any(|of| of.number == number && of.stored.is_some()) {
-            return Err(not_implemented(&format!("ty={number}: creating such a resource")));
+            return Err(not_implemented(&format!("ty={number}: creating this resource type")));
         }
         let (of, mut attributes) = attributes(body)?;
         let Some(resource_type) = of.stored.filter(|_| of.number == number) else {
             return Err(Refusal::attribute(
                 "ty",
-                format_args!("is {number}, and the body is an m2m:{}", of.name),
+                format_args!("is {number}, but the body is an m2m:{}", of.name),
             ));
         };
         let mut resource = Representation::new(resource_type);
@@ -64,10 +66,10 @@ impl Dialect<'_> {
             resource.set(if number == number::AE { extra::NAME } else { "id" }, Value::Text(name.to_owned()));
         }
         if self.is_old && number == number::INSTANCE {
-            // A published library misspells cnf so, and its server ignored that.
+            // A published client library misspells `cnf` as `cnt`, and its server ignored the attribute.
             attributes.remove("cnt");
         }
-        // An instance without a name is like any of ETSI M2M, and as cheap.
+        // An unnamed instance is stored like an ETSI M2M instance, at no extra cost.
         if number != number::INSTANCE || name.is_some() {
             resource.set(extra::TYPE, Value::Long(number.into()));
         }
@@ -93,12 +95,12 @@ impl Dialect<'_> {
             }
         }
         self.derive(of, &attributes, &mut resource, true)?;
-        // There is nothing to remove yet.
+        // A new resource has no attributes to remove.
         resource.attributes.retain(|(_, value)| *value != Value::Empty);
         Ok(resource)
     }
 
-    /// Reads the body that changes a resource. An attribute that is to be removed has the value [`Value::Empty`].
+    /// Parses an UPDATE body. An attribute to be removed has the value [`Value::Empty`].
     ///
     /// # Errors
     /// As for [`Dialect::new_resource`]; `MethodNotAllowed` for an instance.
@@ -108,14 +110,14 @@ impl Dialect<'_> {
             Some(ResourceType::ContentInstance) | None
                 if [number::INSTANCE, number::CSE_BASE].contains(&of.number) =>
             {
-                let why = format!("an m2m:{} does not change", of.name);
+                let why = format!("an m2m:{} cannot be updated", of.name);
                 return Err(Refusal::new(StatusCode::MethodNotAllowed, why));
             }
             Some(resource_type) => resource_type,
-            None => return Err(not_implemented(&format!("m2m:{}: changing it by oneM2M", of.name))),
+            None => return Err(not_implemented(&format!("m2m:{}: updating this resource type through oneM2M", of.name))),
         };
         if attributes.contains_key(extra::POLICIES) && attributes.len() > 1 {
-            return Err(Refusal::attribute(extra::POLICIES, "has to be the only attribute of its UPDATE"));
+            return Err(Refusal::attribute(extra::POLICIES, "must be the only attribute in the UPDATE"));
         }
         let mut changes = Representation::new(resource_type);
         changes.set(extra::TYPE, Value::Long(of.number.into()));
@@ -137,7 +139,7 @@ impl Dialect<'_> {
         Ok(changes)
     }
 
-    /// Reads the value of an attribute; `None` for one that means the same as none.
+    /// Parses an attribute value. Returns `None` for a value that is equivalent to an absent attribute.
     fn value(&self, attribute: &Attribute, value: &Json, raw: &RawValue) -> Result<Option<Value>, Refusal> {
         let name = attribute.name;
         Ok(Some(match attribute.shape {
@@ -151,15 +153,15 @@ impl Dialect<'_> {
             Shape::Time => match parse_time(text(name, value)?) {
                 Some(time) if time.0 >= NEVER.0 - 365 * 86_400_000 => return Ok(None),
                 Some(time) => Value::Datetime(time),
-                None => return Err(Refusal::attribute(name, "is no time such as 20261223T130122")),
+                None => return Err(Refusal::attribute(name, "invalid time; expected a time such as 20261223T130122")),
             },
             Shape::List | Shape::References => return self.list(attribute, value),
-            Shape::Json if value.is_null() => return Err(Refusal::attribute(name, "is null")),
+            Shape::Json if value.is_null() => return Err(Refusal::attribute(name, "must not be null")),
             Shape::Json => Value::Text(raw.get().to_owned()),
             Shape::Creator => {
                 return Err(Refusal::attribute(
                     name,
-                    "has to be null; the server writes the originator there",
+                    "must be null; the server sets it to the originator",
                 ));
             }
             Shape::Content | Shape::Unsupported => return Err(not_implemented(name)),
@@ -179,7 +181,7 @@ impl Dialect<'_> {
                 if is_tolerated {
                     Ok(None)
                 } else {
-                    Err(Refusal::attribute(name, "is an empty list; null removes it"))
+                    Err(Refusal::attribute(name, "must not be an empty list; use null to remove it"))
                 }
             }
             Shape::References if texts.len() > most => {
@@ -192,7 +194,7 @@ impl Dialect<'_> {
         }
     }
 
-    /// Checks the rules of single types, and adds what follows from their attributes.
+    /// Checks type-specific rules and adds derived attributes.
     fn derive(
         &self,
         of: &Type,
@@ -209,7 +211,7 @@ impl Dialect<'_> {
                 let strategy = resource.remove("csy").unwrap_or(Value::Long(1));
                 let strategy = STRATEGIES.iter().find(|(_, number)| Value::Long(*number) == strategy);
                 let (strategy, _) =
-                    strategy.ok_or_else(|| Refusal::attribute("csy", "is none of 1, 2 and 3"))?;
+                    strategy.ok_or_else(|| Refusal::attribute("csy", "must be 1, 2 or 3"))?;
                 resource.set("consistencyStrategy", Value::Text((*strategy).to_owned()));
                 set_member_type(resource, resource.long("mt").unwrap_or(0));
                 Ok(())
@@ -219,7 +221,7 @@ impl Dialect<'_> {
                 Ok(())
             }
             number::MGMT_OBJ if resource.long(extra::DEFINITION) != of.definition => {
-                Err(Refusal::attribute(extra::DEFINITION, format_args!("is not that of an m2m:{}", of.name)))
+                Err(Refusal::attribute(extra::DEFINITION, format_args!("does not match the type m2m:{}", of.name)))
             }
             _ => Ok(()),
         }
@@ -227,7 +229,7 @@ impl Dialect<'_> {
 
     fn application(&self, application: &mut Representation) -> Result<(), Refusal> {
         if !self.is_old && application.text("api").is_some_and(|api| !api.starts_with(['N', 'R', 'r'])) {
-            return Err(Refusal::attribute("api", "has to begin with N, or with R if it is registered"));
+            return Err(Refusal::attribute("api", "must start with N, or with R for a registered App-ID"));
         }
         if application.get("poa").is_some() {
             let is_called = |uri: &&String| {
@@ -240,7 +242,7 @@ impl Dialect<'_> {
     }
 }
 
-/// Sets the attributes of ETSI M2M that follow from references whose meaning is known.
+/// Derives the ETSI M2M attributes from resolved references.
 pub fn link(resource: &mut Representation) {
     let first = |resource: &Representation, name| {
         resource.get(name)?;
@@ -268,7 +270,8 @@ pub fn link(resource: &mut Representation) {
     }
 }
 
-/// Sets the type of a group's members by its number; 0 is mixed. ETSI clients see a type that they lack as mixed.
+/// Sets a group's member type from its oneM2M number; 0 means mixed. ETSI clients see a type that ETSI M2M lacks as
+/// mixed.
 pub fn set_member_type(group: &mut Representation, number: i64) {
     let name = MEMBER_TYPES.iter().find(|(_, known)| *known == number).map(|(name, _)| *name);
     group.set("memberType", Value::Text(name.unwrap_or("MIXED").to_owned()));
@@ -289,18 +292,18 @@ fn attributes(body: &[u8]) -> Result<(&'static Type, Attributes<'_>), Refusal> {
             } else if error.is_eof() {
                 Refusal::attribute(
                     "body",
-                    "ends before its JSON does; Content-Length counts octets, not characters",
+                    "truncated JSON; Content-Length must count bytes, not characters",
                 )
             } else {
-                Refusal::attribute("body", format_args!(r#"is no JSON such as {{"m2m:cnt": {{}}}}: {error}"#))
+                Refusal::attribute("body", format_args!(r#"expected JSON such as {{"m2m:cnt": {{}}}}: {error}"#))
             }
         })?;
     let (Some((name, attributes)), true) = (types.pop_first(), types.is_empty()) else {
-        return Err(Refusal::attribute("body", "has to have one member, named after the type"));
+        return Err(Refusal::attribute("body", "must have a single member named after the resource type"));
     };
     let of = name.strip_prefix("m2m:").and_then(Type::named);
     Ok((
-        of.ok_or_else(|| Refusal::attribute("body", format_args!("{name} is no type that is known here")))?,
+        of.ok_or_else(|| Refusal::attribute("body", format_args!("unknown resource type {name}")))?,
         attributes,
     ))
 }
@@ -311,7 +314,7 @@ fn writable(of: &Type, name: &str, mode: fn(&Attribute) -> Mode) -> Result<&'sta
         Some(attribute) if attribute.shape == Shape::Unsupported => Err(not_implemented(name)),
         Some(attribute) if mode(attribute) != Mode::NotPermitted => Ok(attribute),
         None if !["rn", "ri", "pi", "ty", "ct", "lt", "aei"].contains(&name) => {
-            Err(Refusal::attribute(name, format_args!("is no attribute of an m2m:{}", of.name)))
+            Err(Refusal::attribute(name, format_args!("is not an attribute of an m2m:{}", of.name)))
         }
         _ => Err(Refusal::attribute(name, "cannot be set by this request")),
     }
@@ -327,7 +330,7 @@ fn check_name(name: &str) -> Result<(), Refusal> {
     } else if name.len() > SEGMENT_BYTES_MAX {
         Err(Refusal::attribute("rn", format_args!("has more than {SEGMENT_BYTES_MAX} characters")))
     } else if RESERVED.contains(&name) {
-        Err(Refusal::attribute("rn", format_args!("{name} is the name of a virtual resource")))
+        Err(Refusal::attribute("rn", format_args!("{name} is reserved for a virtual resource")))
     } else {
         Ok(())
     }

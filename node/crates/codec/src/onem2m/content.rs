@@ -1,4 +1,4 @@
-//! `con` and `cnf` of an instance. It is stored as ETSI clients want it: the octets, and their media type.
+//! The `con` and `cnf` attributes of an instance. Content is stored in the ETSI M2M form: bytes and a media type.
 
 use super::{
     Dialect, JsonReader,
@@ -24,7 +24,7 @@ const LENIENT_BASE64: GeneralPurpose = GeneralPurpose::new(
 );
 
 impl Dialect<'_> {
-    /// Sets the content of a new instance. `cnf` is kept only if it does not follow from the content.
+    /// Sets the content of a new instance. `cnf` is stored only if it cannot be derived from the content.
     pub(super) fn content(
         &self,
         attributes: &Attributes<'_>,
@@ -37,17 +37,18 @@ impl Dialect<'_> {
             .next()
             .filter(|name| name.contains('/') && name.chars().all(|c| matches!(c, ' '..='~')));
         if media_type.is_none() && !format.is_empty() && !self.is_old {
-            return Err(Refusal::attribute("cnf", "is no media type with an encoding, such as text/plain:0"));
+            return Err(Refusal::attribute("cnf", "expected a media type and an encoding, such as text/plain:0"));
         }
         let value = parsed("con", raw)?;
         let default = if value.is_object() || value.is_array() { "application/json" } else { "text/plain" };
         let media_type = media_type.unwrap_or(default);
-        // As it was sent, with all the digits of its numbers.
+        // Use the original text, so that numbers keep all their digits.
         let as_sent = || raw.get().as_bytes().to_vec();
         let (media_type, bytes, is_json) = match value {
             Json::String(text) if is_base64(format) => match decode_base64(text) {
                 Some(bytes) => (media_type, bytes, false),
-                // Only the other protocols need it decoded. They get the JSON string instead.
+                // Invalid Base64 is accepted, because only the other protocols need it decoded. They get the JSON
+                // string instead.
                 None => ("application/json", as_sent(), true),
             },
             Json::String(text) => (media_type, text.into_bytes(), false),
@@ -82,21 +83,21 @@ pub(super) fn shown(instance: &Representation, content: &Content, read: JsonRead
     (value, format)
 }
 
-/// Returns the `cnf` that follows from a content.
+/// Derives `cnf` from the content.
 fn format_of(Content { content_type, bytes, .. }: &Content) -> String {
     let media_type = content_type.as_deref().unwrap_or("application/octet-stream");
-    // Parameters would end the media type here.
+    // `cnf` cannot carry media type parameters.
     let media_type = media_type.split([';', ':']).next().unwrap_or_default().trim();
     [media_type, if std::str::from_utf8(bytes).is_ok() { ":0" } else { ":2" }].concat()
 }
 
-/// Many encoders break their output into lines, as MIME does.
+/// Decodes Base64 and ignores whitespace, because many encoders wrap lines as MIME does.
 fn decode_base64(mut text: String) -> Option<Vec<u8>> {
     text.retain(|c| !c.is_ascii_whitespace());
     LENIENT_BASE64.decode(text).ok()
 }
 
-/// Encoding 1 is Base64 of a text, 2 of octets; a class of security may follow.
+/// True for encoding 1 (Base64 text) or 2 (Base64 binary). A security class may follow the encoding.
 fn is_base64(format: &str) -> bool {
     matches!(format.split(':').nth(1), Some("1" | "2"))
 }

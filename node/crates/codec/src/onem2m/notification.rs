@@ -12,14 +12,14 @@ use banyan_model::{
 use serde_json::{Value as Json, json};
 
 impl Dialect<'_> {
-    /// Returns the notification of events: `m2m:agn` for a batch, else `m2m:sgn` of the first.
+    /// Builds the notification for `events`: `m2m:agn` for a batch, otherwise `m2m:sgn` for the first event.
     ///
     /// JSON that a client stored is parsed, which rounds long numbers. Deliveries use [`Dialect::verbatim_notification`].
     pub fn notification(&self, events: &[Event], is_batch: bool) -> Json {
         self.of_events(events, is_batch, parse)
     }
 
-    /// Like [`Dialect::notification`], with the JSON of clients as placeholders for [`verbatim::to_text`].
+    /// Like [`Dialect::notification`], but client JSON is kept as placeholders for [`verbatim::to_text`].
     pub fn verbatim_notification(&self, events: &[Event], is_batch: bool) -> Json {
         self.of_events(events, is_batch, verbatim::wrap)
     }
@@ -33,7 +33,7 @@ impl Dialect<'_> {
         }
     }
 
-    /// Returns the request that asks a target whether it takes the notifications of a subscription.
+    /// Builds the verification request, which checks that a target accepts a subscription's notifications.
     pub fn verification(&self, subscription: &Path, root_name: Option<&str>, creator: &str) -> Json {
         json!({ "m2m:sgn": { "sur": self.reference(subscription, root_name), "vrq": true, "cr": creator } })
     }
@@ -67,7 +67,8 @@ impl Dialect<'_> {
         notification
     }
 
-    /// Old clients take the name of a container from the address of its subscription.
+    /// Legacy clients get a structured address, because they extract the container name from the subscription's
+    /// address.
     fn reference(&self, path: &Path, root_name: Option<&str>) -> String {
         if self.is_old {
             self.structured_address(path, root_name)

@@ -1,4 +1,4 @@
-//! `pv` and `pvs` of an access control policy, and the permissions of an accessRight shown as such.
+//! Parses `pv` and `pvs` of an access control policy, and presents an accessRight's permissions in the same form.
 
 use super::{
     Dialect,
@@ -17,12 +17,13 @@ use banyan_model::{
 };
 use serde_json::{Value as Json, json};
 
-/// The two halves of a policy: the attribute, the extra with its rules, and the attribute of ETSI M2M.
+/// The two rule sets of a policy, as (oneM2M attribute, oneM2M-only attribute with the parsed rules, ETSI M2M
+/// attribute).
 const HALVES: [(&str, &str, &str); 2] =
     [("pv", extra::RULES, "permissions"), ("pvs", extra::SELF_RULES, "selfPermissions")];
 
 impl Dialect<'_> {
-    /// Adds the rules of a policy, and the permissions that show them to ETSI clients.
+    /// Adds the rules of a policy, and the equivalent permissions for ETSI clients.
     pub(super) fn policy(
         &self,
         attributes: &Attributes<'_>,
@@ -35,7 +36,7 @@ impl Dialect<'_> {
             let rules = rules.map_or(Ok(&[][..]), |rules| self.items("acr", rules))?;
             let rules: Vec<Rule> = rules.iter().map(|rule| self.rule(rule)).collect::<Result<_, _>>()?;
             if name == "pvs" && rules.is_empty() {
-                return Err(Refusal::attribute(name, "needs a rule: it says who may change the policy"));
+                return Err(Refusal::attribute(name, "needs at least one rule, because it controls who may change the policy"));
             }
             policy.set(extra, policy::stored(&rules));
             policy.set(permissions, policy::permissions(self.scl, &rules));
@@ -45,11 +46,11 @@ impl Dialect<'_> {
 
     fn rule(&self, rule: &Json) -> Result<Rule, Refusal> {
         let rule = members("acr", rule, &["acor", "acop", "acco", "acod", "acaf"], &["aca"])?;
-        let needed = |name| rule.get(name).ok_or_else(|| Refusal::attribute(name, "is missing in a rule"));
+        let needed = |name| rule.get(name).ok_or_else(|| Refusal::attribute(name, "is required in every rule"));
         let listed = |name| rule.get(name).map_or(Ok(&[][..]), |items| self.items(name, items));
         let operations = self.number("acop", needed("acop")?)?;
         if !(1..=EVERYTHING).contains(&operations) {
-            return Err(Refusal::attribute("acop", "is a sum from 1 to 63"));
+            return Err(Refusal::attribute("acop", format_args!("invalid value {operations}; expected a bitmask from 1 to 63")));
         }
         let mut child_types = Vec::new();
         for details in listed("acod")? {
@@ -57,7 +58,7 @@ impl Dialect<'_> {
             let parent = details.get("ty").map(|parent| self.number("ty", parent)).transpose()?;
             let children = details.get("chty").map(|children| self.numbers("chty", children)).transpose()?;
             let children = children.filter(|children| !children.is_empty());
-            let children = children.ok_or_else(|| Refusal::attribute("acod", "needs types in chty"))?;
+            let children = children.ok_or_else(|| Refusal::attribute("acod", "must list at least one resource type in chty"))?;
             child_types.extend(
                 children
                     .iter()
@@ -92,16 +93,16 @@ impl Dialect<'_> {
         if let Some(window) = windows.iter().find(|window| !policy::is_window(window)) {
             return Err(Refusal::attribute(
                 "actw",
-                format_args!("{window} is no window such as * 0-30 8-18 * * * *"),
+                format_args!("invalid time window {window:?}; expected a pattern such as * 0-30 8-18 * * * *"),
             ));
         }
         if let Some(network) = networks.iter().find(|network| !policy::is_network(network)) {
             return Err(Refusal::attribute(
                 "acip",
-                format_args!("{network} is no network such as 10.0.0.0/8"),
+                format_args!("invalid network {network:?}; expected an address or range such as 10.0.0.0/8"),
             ));
         }
-        // It would allow at any time from anywhere, which nobody means by writing a condition.
+        // An empty condition would allow access at any time or from anywhere, which cannot be the intent.
         if windows.is_empty() && context.contains_key("actw")
             || networks.is_empty() && context.contains_key("acip")
         {
@@ -110,8 +111,8 @@ impl Dialect<'_> {
         Ok(Context { windows, networks })
     }
 
-    /// Makes the absolute ids in the rules of a policy, or of a change to one, effective if they name `provider` or match it.
-    /// Without this call every absolute id is another provider's, and grants nothing here.
+    /// Resolves the absolute ids in a policy, or in an update to one, that name or match `provider`. Without this call,
+    /// every absolute id is treated as another provider's and grants nothing.
     pub fn localize_rules(&self, provider: &str, policy: &mut Representation) {
         for (_, extra, permissions) in HALVES {
             let Some(mut rules) = policy::read(policy, extra) else { continue };
@@ -133,13 +134,14 @@ impl Dialect<'_> {
             return vec![originator];
         }
         match id::within_provider(&originator) {
-            // A provider alone stands for all its AEs and CSEs (TS-0003 7.1.3).
+            // A bare provider id matches all its AEs and CSEs (TS-0003 7.1.3).
             all if all == originator => ["*", "/*", "/*/*"].map(str::to_owned).into(),
             local => self.originators(local),
         }
     }
 
-    /// Returns an entry of `acor` as a rule has it. A pattern over CSEs may stand for applications of this one, too.
+    /// Normalizes an `acor` entry for storage in a rule. A pattern that matches this CSE also matches its local
+    /// applications.
     fn originators(&self, sent: &str) -> Vec<String> {
         if id::provider_of(sent).is_some() {
             return vec![sent.to_owned()];
@@ -162,7 +164,7 @@ impl Dialect<'_> {
         [sent].into_iter().chain(own).map(str::to_owned).collect()
     }
 
-    /// Returns permissions of ETSI M2M as the rules of a policy.
+    /// Converts ETSI M2M permissions to policy rules.
     pub(super) fn rules(&self, permissions: &Struct) -> Json {
         let rule = |permission: &Struct| {
             let flags: Vec<&str> =
@@ -188,7 +190,7 @@ impl Dialect<'_> {
             holders.get("all").map(|_| EVERYBODY.to_owned()).into_iter().collect();
         for holder in holders.structs("holderRefs").flat_map(|references| references.texts("holderRef")) {
             let holder = self.scl.entity(holder).0;
-            // An SCL stands for its applications, too.
+            // A permission for an SCL also covers its applications.
             match id::originator(self.scl, &holder) {
                 _ if holder == self.scl.base => originators.push("*".to_owned()),
                 same if same == holder => originators.push(id::reference(self.scl, &self.names.id, &holder)),

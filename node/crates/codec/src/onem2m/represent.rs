@@ -14,7 +14,7 @@ use serde_json::{Map, Value as Json, json};
 use std::collections::BTreeSet;
 
 impl Dialect<'_> {
-    /// Writes a time as oneM2M has it: `20261223T130122,153`.
+    /// Formats a time in the oneM2M format: `20261223T130122,153`.
     pub fn time(&self, time: Timestamp) -> String {
         let mut text = time.in_full().to_string();
         text.retain(|c| !matches!(c, '-' | ':' | 'Z'));
@@ -26,7 +26,7 @@ impl Dialect<'_> {
         text
     }
 
-    /// Returns the attributes of CSEBase. `address`: where it is reached.
+    /// Returns the attributes of CSEBase. `address` is its point of access.
     pub fn cse_base(&self, address: &str, now: Timestamp) -> Map<String, Json> {
         let names = self.names;
         let creation_time = self.time(self.scl.founded_at);
@@ -49,14 +49,14 @@ impl Dialect<'_> {
         attributes.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
     }
 
-    /// Returns the path of a view, the name of its type, as `m2m:cnt`, and its attributes; `None` if oneM2M has no such type.
+    /// Returns the path, type name (such as `m2m:cnt`) and attributes of a view, or `None` if oneM2M has no such type.
     ///
     /// JSON that a client stored is parsed, which rounds long numbers. Responses use [`Dialect::verbatim_representation`].
     pub fn representation(&self, view: &Representation) -> Option<(Path, String, Map<String, Json>)> {
         self.represent(view, parse)
     }
 
-    /// Like [`Dialect::representation`], with the JSON of clients as placeholders for [`verbatim::to_text`].
+    /// Like [`Dialect::representation`], but client JSON is kept as placeholders for [`verbatim::to_text`].
     pub fn verbatim_representation(
         &self,
         view: &Representation,
@@ -97,8 +97,8 @@ impl Dialect<'_> {
         Some((path, ["m2m:", of.name].concat(), shown))
     }
 
-    /// Returns the address of a resource by the names on the way to it; its resource-ID if there is no such way. `root_name`:
-    /// the name of the application at or above it, if that is not its id.
+    /// Returns the structured address of a resource, or its resource-ID if it has none. `root_name` is the name of the
+    /// application at or above the resource, if that differs from the application's id.
     pub fn structured_address(&self, path: &Path, root_name: Option<&str>) -> String {
         match address::names(path, root_name) {
             Some(names) => [self.names.name.as_str()].into_iter().chain(names).collect::<Vec<_>>().join("/"),

@@ -1,4 +1,4 @@
-//! The structured attributes of a subscription, and what the state machine needs of them.
+//! Parses the structured attributes of a subscription and derives the values that the state machine needs.
 
 use super::{
     Dialect,
@@ -11,15 +11,15 @@ use banyan_model::{
 };
 use serde_json::{Value as Json, json};
 
-/// Members of `enc` that are conditions as in a filter.
+/// Members of `enc` that are filter conditions.
 const CONDITIONS: [&str; 11] = ["crb", "cra", "ms", "us", "sts", "stb", "exb", "exa", "sza", "szb", "fo"];
-/// Maximum and default of the notifications in a batch.
+/// Maximum and default number of notifications in a batch.
 const BATCH_MAX: i64 = 1_000;
-/// Milliseconds for which a batch collects if the client does not say.
+/// Default batching delay in milliseconds.
 const BATCH_DELAY: i64 = 60_000;
 
 impl Dialect<'_> {
-    /// Checks a subscription, and adds what follows from `enc`, `bn` and `rl`.
+    /// Validates a subscription and adds the attributes derived from `enc`, `bn` and `rl`.
     pub(super) fn subscription(
         &self,
         attributes: &Attributes<'_>,
@@ -29,7 +29,7 @@ impl Dialect<'_> {
         let sent = |name: &str| attributes.get(name).map(|raw| parsed(name, raw)).transpose();
         for (name, allowed) in [("nct", 1..=3), ("pn", 1..=2), (extra::COUNTER, 1..=i64::MAX)] {
             if subscription.long(name).is_some_and(|number| !allowed.contains(&number)) {
-                return Err(Refusal::attribute(name, "has no such value"));
+                return Err(Refusal::attribute(name, "is out of range"));
             }
         }
         if let Some(criteria) = sent("enc")?.or(is_new.then_some(Json::Null)) {
@@ -59,20 +59,20 @@ impl Dialect<'_> {
         };
         let events = match criteria.get("net") {
             Some(events) => self.numbers("net", events)?,
-            // The server that most old clients were written for tells new instances unasked.
+            // Most legacy clients were written for a server that reports new instances by default.
             None if self.is_old => vec![1, 3],
             None => vec![1],
         };
         match events.iter().find(|event| !(1..=4).contains(*event)) {
             Some(event @ 5..=8) => return Err(not_implemented(&format!("net: {event}"))),
             Some(event) => {
-                return Err(Refusal::attribute("net", format_args!("{event} is no type of event")));
+                return Err(Refusal::attribute("net", format_args!("{event} is not a valid event type")));
             }
-            None if events.is_empty() => return Err(Refusal::attribute("net", "is an empty list")),
+            None if events.is_empty() => return Err(Refusal::attribute("net", "must not be an empty list")),
             None => {}
         }
         if !self.is_old && subscription.long("nct") == Some(2) && events != [1] {
-            return Err(Refusal::attribute("nct", "2 shows what has changed, so it goes with net 1 only"));
+            return Err(Refusal::attribute("nct", "2 (modified attributes) can only be used with net 1 (update)"));
         }
         let mut conditions = Vec::new();
         for (name, value) in criteria.iter().filter(|(name, _)| CONDITIONS.contains(&name.as_str())) {
@@ -98,17 +98,17 @@ impl Dialect<'_> {
         let batch = members("bn", batch, &["num", "dur"], &[])?;
         let size = batch.get("num").map_or(Ok(BATCH_MAX), |size| self.number("num", size))?;
         if !(1..=BATCH_MAX).contains(&size) {
-            return Err(Refusal::attribute("num", format_args!("is from 1 to {BATCH_MAX}")));
+            return Err(Refusal::attribute("num", format_args!("{size} is out of range (1 to {BATCH_MAX})")));
         }
         let delay = batch.get("dur").map_or(Ok(BATCH_DELAY), |delay| self.millis("dur", delay))?;
         Ok((Value::Long(size), Value::Long(delay)))
     }
 
-    /// Returns the time between two notifications that keeps them within a rate.
+    /// Returns the interval between notifications that satisfies a rate limit.
     fn pause(&self, limit: &Json) -> Result<Value, Refusal> {
         let limit = members("rl", limit, &["mnn", "tww"], &[])?;
         let needed = |name| limit.get(name).ok_or_else(|| Refusal::attribute(name, "is missing in rl"));
         let pause = self.millis("tww", needed("tww")?)?.checked_div(self.number("mnn", needed("mnn")?)?);
-        pause.map(Value::Long).ok_or_else(|| Refusal::attribute("mnn", "is 0"))
+        pause.map(Value::Long).ok_or_else(|| Refusal::attribute("mnn", "must be greater than 0"))
     }
 }

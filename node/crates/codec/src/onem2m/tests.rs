@@ -20,7 +20,7 @@ fn read(is_old: bool, number: u32, body: &str) -> Result<Representation, Refusal
     with(is_old, |dialect| dialect.new_resource(number, body.as_bytes(), None, "Cmyself"))
 }
 
-/// Returns the attributes of a new resource as they are shown.
+/// Returns the oneM2M representation of a new resource.
 fn shown(mut resource: Representation) -> Json {
     resource.set(
         extra::ADDRESS,
@@ -30,7 +30,7 @@ fn shown(mut resource: Representation) -> Json {
 }
 
 #[test]
-fn a_content_is_stored_as_octets_and_shown_as_it_was_sent() {
+fn content_is_stored_as_bytes_and_returned_as_sent() {
     for (sent, media_type, octets, format) in [
         (json!({ "con": "21.5" }), "text/plain", &b"21.5"[..], "text/plain:0"),
         (json!({ "con": "21.5", "cnf": "text" }), "text/plain", b"21.5", "text"),
@@ -67,7 +67,7 @@ fn base64_may_have_line_breaks_and_lack_its_padding() {
 }
 
 #[test]
-fn json_of_a_client_is_returned_with_its_digits_and_its_order() {
+fn client_json_keeps_its_digits_and_member_order() {
     for sent in
         ["89014103211118510720", "1.10", r#"{"z":0.12345678901234567890,"a":[1E2]}"#, r#"{"\u0000":"}"}"#]
     {
@@ -89,7 +89,7 @@ fn a_plain_instance_has_no_extras() {
 }
 
 #[test]
-fn only_old_clients_may_write_loosely() {
+fn only_legacy_clients_get_lenient_parsing() {
     for (number, body) in [
         (3, r#"{"m2m:cnt":{"mni":"10"}}"#),
         (3, r#"{"m2m:cnt":{"lbl":"x"}}"#),
@@ -106,7 +106,7 @@ fn only_old_clients_may_write_loosely() {
 }
 
 #[test]
-fn a_change_has_what_it_names_and_null_removes() {
+fn an_update_changes_only_the_given_attributes_and_null_removes_one() {
     let changes = |body: &str| with(false, |dialect| dialect.changes(body.as_bytes()));
     let container = changes(r#"{"m2m:cnt":{"mni":20,"mbs":null}}"#).expect("a change");
     let found = ["maxNrOfInstances", "maxByteSize", "searchStrings"].map(|name| container.get(name));
@@ -116,7 +116,7 @@ fn a_change_has_what_it_names_and_null_removes() {
         (r#"{"m2m:cnt":{"cni":0}}"#, "cni: cannot"),
         (r#"{"m2m:ae":{"rr":null}}"#, "rr: cannot be removed"),
         (r#"{"m2m:ae":{"acpi":["r.a"],"lbl":["a"]}}"#, "the only attribute"),
-        (r#"{"m2m:cin":{}}"#, "does not change"),
+        (r#"{"m2m:cin":{}}"#, "cannot be updated"),
     ] {
         let refusal = changes(body).expect_err(body).info;
         assert!(refusal.contains(cause), "{body}: {refusal}");
@@ -124,7 +124,7 @@ fn a_change_has_what_it_names_and_null_removes() {
 }
 
 #[test]
-fn an_originator_of_a_rule_means_no_more_than_it_says() {
+fn rule_originators_are_normalized_without_widening_access() {
     let sent = json!({ "acr": [{ "acop": 2, "acor": ["CAdmin", "/id-in/Cown", "/id-gw/Cother", "meter", "g.friends", "/*/S*"] }] });
     let right =
         read(false, 1, &json!({ "m2m:acp": { "pv": sent, "pvs": sent } }).to_string()).expect("a policy");
@@ -166,28 +166,28 @@ fn an_absolute_originator_counts_only_if_it_names_this_provider() {
 }
 
 #[test]
-fn a_refusal_names_the_cause() {
+fn a_rejection_names_the_cause() {
     let rule = |rule: &str| format!(r#"{{"m2m:acp":{{"pv":{{}},"pvs":{{"acr":[{rule}]}}}}}}"#);
     let subscription = |more: &str| format!(r#"{{"m2m:sub":{{"nu":["http://a/n"],{more}}}}}"#);
     for (number, body, cause) in [
         (28, "{}", "ty=28"),
         (3, "", "is missing"),
-        (3, r#"{"m2m:cnt":{"rn":"D"#, "ends before its JSON does"),
-        (3, "<cnt/>", "no JSON"),
+        (3, r#"{"m2m:cnt":{"rn":"D"#, "truncated JSON"),
+        (3, "<cnt/>", "expected JSON"),
         (3, r#"{"m2m:cin":{"con":"1"}}"#, "the body is an m2m:cin"),
-        (3, r#"{"cnt":{}}"#, "cnt is no type"),
+        (3, r#"{"cnt":{}}"#, "unknown resource type cnt"),
         (3, r#"{"m2m:cnt":{"rn":"a/b"}}"#, "rn:"),
         (3, r#"{"m2m:cnt":{"rn":"la"}}"#, "virtual"),
         (3, r#"{"m2m:cnt":{"mia":-1}}"#, "mia:"),
-        (3, r#"{"m2m:cnt":{"cr":"Cother"}}"#, "cr: has to be null"),
+        (3, r#"{"m2m:cnt":{"cr":"Cother"}}"#, "cr: must be null"),
         (3, r#"{"m2m:cnt":{"at":["/gw"]}}"#, "at: not implemented"),
-        (3, r#"{"m2m:cnt":{"xyz":1}}"#, "xyz: is no attribute"),
+        (3, r#"{"m2m:cnt":{"xyz":1}}"#, "xyz: is not an attribute"),
         (3, r#"{"m2m:cnt":{"lbl":["\u0001"]}}"#, "control character"),
         (2, r#"{"m2m:ae":{"api":"Na","rr":true}}"#, "srv: is missing"),
         (4, r#"{"m2m:cin":{"cnf":"text/plain:0"}}"#, "con: is missing"),
         (4, r#"{"m2m:cin":{"con":"1","et":"tomorrow"}}"#, "et:"),
         (13, r#"{"m2m:bat":{"mgd":1003,"btl":1,"bts":1}}"#, "mgd:"),
-        (1, &rule(""), "pvs: needs a rule"),
+        (1, &rule(""), "pvs: needs at least one rule"),
         (1, &rule(r#"{"acor":["all"]}"#), "acop"),
         (1, &rule(r#"{"acor":["all"],"acop":64}"#), "1 to 63"),
         (1, &rule(r#"{"acor":["all"],"acop":2,"acco":[{"actw":["* *"]}]}"#), "actw"),

@@ -1,4 +1,5 @@
-//! Simple values. Old clients write a list of one as its member, an empty one as an empty text, and numbers as text.
+//! Parses simple values. Legacy clients send a single-item list as the bare item, an empty list as an empty string, and
+//! numbers as strings.
 
 use super::Dialect;
 use crate::lexical;
@@ -6,16 +7,16 @@ use banyan_model::{Refusal, StatusCode};
 use serde_json::{Map, Value as Json};
 
 impl Dialect<'_> {
-    /// Reads a whole number from 0 on.
+    /// Parses a non-negative integer.
     pub(super) fn number(&self, name: &str, value: &Json) -> Result<i64, Refusal> {
         let of_text = || value.as_str().filter(|_| self.is_old)?.trim().parse().ok();
         let number = value.as_i64().or_else(of_text).filter(|number| *number >= 0);
-        number.ok_or_else(|| Refusal::attribute(name, "is no whole number from 0 on"))
+        number.ok_or_else(|| Refusal::attribute(name, "must be a non-negative integer"))
     }
 
     pub(super) fn truth(&self, name: &str, value: &Json) -> Result<bool, Refusal> {
         let of_text = || value.as_str().filter(|_| self.is_old)?.trim().to_ascii_lowercase().parse().ok();
-        value.as_bool().or_else(of_text).ok_or_else(|| Refusal::attribute(name, "is neither true nor false"))
+        value.as_bool().or_else(of_text).ok_or_else(|| Refusal::attribute(name, "must be true or false"))
     }
 
     /// Returns the items of a list.
@@ -24,7 +25,7 @@ impl Dialect<'_> {
             Json::Array(items) => Ok(items),
             Json::String(text) if self.is_old && text.is_empty() => Ok(&[]),
             item if self.is_old => Ok(std::slice::from_ref(item)),
-            _ => Err(Refusal::attribute(name, "is no list")),
+            _ => Err(Refusal::attribute(name, "must be an array")),
         }
     }
 
@@ -36,7 +37,7 @@ impl Dialect<'_> {
         self.items(name, value)?.iter().map(|item| self.number(name, item)).collect()
     }
 
-    /// Reads a duration as milliseconds: `PT60S`, or a number of seconds as another server has it.
+    /// Parses a duration into milliseconds: `PT60S`, or a number of seconds, which another server uses.
     pub(super) fn millis(&self, name: &str, value: &Json) -> Result<i64, Refusal> {
         let duration = value
             .as_str()
@@ -46,36 +47,37 @@ impl Dialect<'_> {
             Some(duration) => i64::try_from(duration.millis).ok(),
             None => self.number(name, value).ok().and_then(|seconds| seconds.checked_mul(1_000)),
         };
-        millis.ok_or_else(|| Refusal::attribute(name, "is no duration such as PT60S"))
+        millis.ok_or_else(|| Refusal::attribute(name, "invalid duration; expected a duration such as PT60S"))
     }
 }
 
-/// Returns true if ETSI M2M can show a text in XML, which lacks most control characters.
+/// Returns true if a string can be served to ETSI clients as XML, which forbids most control characters.
 pub(super) fn is_writable(text: &str) -> bool {
     !text.contains(|c| c < ' ' && !matches!(c, '\t' | '\n' | '\r') || matches!(c, '\u{fffe}' | '\u{ffff}'))
 }
 
 pub(super) fn text<'v>(name: &str, value: &'v Json) -> Result<&'v str, Refusal> {
     match value.as_str() {
-        Some(text) if !is_writable(text) => Err(Refusal::attribute(name, "has a control character")),
+        Some(text) if !is_writable(text) => Err(Refusal::attribute(name, "must not contain control characters")),
         Some(text) => Ok(text),
-        None => Err(Refusal::attribute(name, "is no text")),
+        None => Err(Refusal::attribute(name, "must be a string")),
     }
 }
 
-/// Reads an object that has only these members. `unsupported`: further ones of the standard.
+/// Reads an object that may have only the `known` members. `unsupported` lists standard members that are not
+/// implemented.
 pub(super) fn members<'v>(
     name: &str,
     value: &'v Json,
     known: &[&str],
     unsupported: &[&str],
 ) -> Result<&'v Map<String, Json>, Refusal> {
-    let members = value.as_object().ok_or_else(|| Refusal::attribute(name, "is no object"))?;
+    let members = value.as_object().ok_or_else(|| Refusal::attribute(name, "must be an object"))?;
     match members.keys().find(|member| !known.contains(&member.as_str())) {
         Some(member) if unsupported.contains(&member.as_str()) => {
             Err(not_implemented(&format!("{name}: {member}")))
         }
-        Some(member) => Err(Refusal::attribute(name, format_args!("has no member {member}"))),
+        Some(member) => Err(Refusal::attribute(name, format_args!("unknown member {member}"))),
         None => Ok(members),
     }
 }

@@ -1,13 +1,13 @@
-//! JSON that a client wrote, carried unchanged inside a [`Json`] value.
+//! Carries client JSON unchanged inside a [`Json`] value.
 //!
-//! Parsing it would round long numbers and sort the members of objects. So it travels as a placeholder, an object with one
-//! reserved member, and [`to_text`] writes the original text in its place. All JSON from clients must enter a value through
-//! [`wrap`], so that none of it is mistaken for a placeholder.
+//! Parsing would round long numbers and sort object members. The text is therefore carried as a placeholder, an object
+//! with one reserved member, which [`to_text`] replaces with the original text. All client JSON must enter a value
+//! through [`wrap`], so that none of it is mistaken for a placeholder.
 
 use serde::{Serialize, Serializer, ser::Error};
 use serde_json::{Map, Value as Json, value::RawValue};
 
-/// The only member of a placeholder. No name of oneM2M has a control character.
+/// The only key of a placeholder. No oneM2M name contains a control character.
 const MEMBER: &str = "\0";
 
 /// Returns the placeholder for a JSON text; `None` if the text is not valid JSON.
@@ -24,7 +24,7 @@ pub fn to_text(value: &Json) -> String {
     serde_json::to_string(&Unwrapped(value)).expect("a placeholder holds valid JSON")
 }
 
-/// Returns true if `value`, which may be a placeholder, stands for `parsed`.
+/// Returns true if `value`, which may be a placeholder, equals `parsed`.
 pub fn equals(value: &Json, parsed: &Json) -> bool {
     match text_of(value) {
         Some(text) => serde_json::from_str::<Json>(text).is_ok_and(|value| value == *parsed),

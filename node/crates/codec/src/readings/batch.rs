@@ -1,4 +1,4 @@
-//! A batch of readings, on its arrival and afterwards.
+//! Parses a batch of readings, both on arrival and from storage.
 
 use super::{
     Reading,
@@ -10,11 +10,12 @@ use banyan_model::{Refusal, Timestamp, readings::MeasuredSpan};
 /// A batch that has arrived and will be stored.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NewBatch {
-    /// Media type of the content: the one that it came with, unless that says nothing.
+    /// Media type of the content: the declared type, or the detected type if the declared one is missing or
+    /// uninformative.
     pub media_type: String,
     /// Number of readings. 0 for any other content.
     pub count: usize,
-    /// Set if the readings do not all have the time of the arrival.
+    /// Set unless every reading has the arrival time.
     pub span: Option<MeasuredSpan>,
 }
 
@@ -22,7 +23,7 @@ impl NewBatch {
     /// Reads the content of a request or message.
     ///
     /// # Errors
-    /// The content is nearly a batch; the refusal names the place of the mistake.
+    /// The content looks like a batch but is malformed. The error gives the location of the problem.
     pub fn read(media_type: Option<&str>, octets: &[u8], arrival: Arrival) -> Result<NewBatch, Refusal> {
         let mut builder = Builder::new(arrival.at, Some(arrival));
         if arrival.time.is_some_and(|time| time > builder.time_max) {
@@ -40,8 +41,8 @@ impl NewBatch {
     }
 }
 
-/// Returns the readings of stored content, oldest first. `created` is the time of its arrival, and that of its readings if no
-/// `span` was stored with it.
+/// Returns the readings in stored content, oldest first. `created` is the arrival time, which also applies to all
+/// readings if no `span` was stored.
 pub fn stored(
     media_type: Option<&str>,
     octets: &[u8],
@@ -51,8 +52,8 @@ pub fn stored(
     read_stored(Builder::new(created, None), media_type, octets, created, span)
 }
 
-/// Like [`stored`], for readings that go to a [`Writer`](super::Writer). Binary values carry a mark in their unit, which the
-/// writer removes; it returns them as `vd` in SenML.
+/// Like [`stored`], for readings that go to a [`Writer`](super::Writer). The unit of a binary value carries a marker,
+/// which the writer removes; in SenML it writes such values as `vd`.
 pub fn stored_for_writer(
     media_type: Option<&str>,
     bytes: &[u8],

@@ -7,43 +7,43 @@ use std::{borrow::Cow, collections::HashSet, sync::Arc};
 /// Maximum number of readings in a batch.
 pub const READINGS_MAX: usize = 10_000;
 
-/// Longest name or unit, in octets.
+/// Maximum length of a name or unit, in bytes.
 pub(super) const NAME_MAX: usize = 256;
 
-/// Time that a clock may be ahead of ours, in milliseconds.
+/// How far a device clock may be ahead of the server clock, in milliseconds.
 pub(super) const AHEAD_MAX: i64 = 86_400_000;
 
-/// The arrival of a batch.
+/// The context in which a batch arrived.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Arrival {
-    /// Time by our clock.
+    /// Arrival time on the server clock.
     pub at: Timestamp,
-    /// Time of the readings that have none of their own, if the sender says it beside the content.
+    /// Time for readings that have none, if the sender specified one outside the content.
     pub time: Option<Timestamp>,
-    /// Zone of clocks that name none.
+    /// Time zone for local times that specify none.
     pub zone: Option<Zone>,
 }
 
-/// Readings while their content is read.
+/// Accumulates readings during parsing.
 pub(super) struct Builder {
-    /// Readings whose time the content names.
+    /// Readings with an absolute time.
     pub(super) dated: Vec<Reading>,
-    /// The others. Their times count from a point that is still unknown.
+    /// The remaining readings, whose times are relative to a reference that is not known yet.
     pub(super) undated: Vec<Reading>,
-    /// True if that point is the zone of a clock, not the arrival.
+    /// True if the undated readings have local times without a zone, rather than offsets from the arrival time.
     pub(super) is_local: bool,
     pub(super) names: HashSet<Arc<str>>,
-    /// Time after which no reading can be measured.
+    /// Latest acceptable measurement time.
     pub(super) time_max: Timestamp,
-    /// `None` for content that is stored already.
+    /// `None` when parsing stored content.
     pub(super) arrival: Option<Arrival>,
     /// True if the units of binary values start with [`BINARY`].
     pub(super) marks_binary: bool,
 }
 
-/// Reason to stop reading.
+/// Reason to stop parsing.
 pub(super) enum Stop {
-    /// The content has another purpose.
+    /// The content is not a batch of readings.
     NoReadings,
     Refused(Refusal),
 }
@@ -54,9 +54,9 @@ impl From<Refusal> for Stop {
     }
 }
 
-pub(super) const TOO_NEW: &str = "more than a day ahead of the clock of this server";
+pub(super) const TOO_NEW: &str = "more than a day ahead of the server clock";
 
-pub(super) const NO_ZONE: &str = "names no zone; write it as 12:00:00+01:00, or for all: ?zone=+01:00";
+pub(super) const NO_ZONE: &str = "has no time zone; add one, as in 12:00:00+01:00, or set a default with ?zone=+01:00";
 
 impl Builder {
     pub(super) fn new(now: Timestamp, arrival: Option<Arrival>) -> Builder {
@@ -80,7 +80,7 @@ impl Builder {
         }
     }
 
-    /// Returns true if a time can be that of a measurement.
+    /// Returns true if a time is plausible for a measurement.
     pub(super) fn is_past(&self, time: MeasurementTime) -> bool {
         match time {
             MeasurementTime::At(time) => time <= self.time_max,
@@ -98,11 +98,11 @@ impl Builder {
         self.undated.clear();
     }
 
-    /// Returns the shared copy of a name or unit, which may come in two parts; `None` for an empty one.
+    /// Interns a name or unit, which may be given in two parts. Returns `None` if it is empty.
     pub(super) fn name(&mut self, place: &Place<'_>, parts: [&str; 2]) -> Result<Option<Arc<str>>, Refusal> {
-        // A first part can belong to thousands of names.
+        // Check before concatenating, because one long prefix can be shared by thousands of names.
         if parts[0].len() + parts[1].len() > NAME_MAX {
-            return Err(place.refuse(format_args!("a name or unit with more than {NAME_MAX} octets")));
+            return Err(place.refuse(format_args!("name or unit is longer than {NAME_MAX} bytes")));
         }
         let joined: Cow<'_, str> = match parts {
             [text, ""] | ["", text] => text.into(),
@@ -120,7 +120,7 @@ impl Builder {
         Ok(Some(name))
     }
 
-    /// Adds a reading. `place` is that of its time.
+    /// Adds a reading. `place` is the location of its time, for error messages.
     pub(super) fn add(
         &mut self,
         place: &Place<'_>,
@@ -137,7 +137,7 @@ impl Builder {
         if self.len() == 0 {
             self.is_local = is_local;
         } else if self.is_local != is_local {
-            return Err(place.refuse("some of the times have a zone, others have none"));
+            return Err(place.refuse("cannot mix times with and without a time zone"));
         }
         let time = match (time, self.arrival.and_then(|arrival| arrival.zone)) {
             (MeasurementTime::Local(clock), Some(zone)) => MeasurementTime::At(zone.time(clock)),
@@ -156,12 +156,13 @@ impl Builder {
         Ok(())
     }
 
-    /// Refuses times that would put a new reading into a wrong place.
+    /// Rejects times that would put a new reading at the wrong position in the series.
     fn check(&self, place: &Place<'_>, time: MeasurementTime) -> Result<(), Refusal> {
         match time {
             MeasurementTime::At(time) if time > self.time_max => Err(place.refuse(TOO_NEW)),
             MeasurementTime::AfterArrival(delay) if delay > AHEAD_MAX => Err(place.refuse(TOO_NEW)),
-            // One clock without a zone counts as the arrival. Several times of it would be told apart no more.
+            // A single local time without a zone is replaced by the arrival time. Several different ones would become
+            // indistinguishable.
             MeasurementTime::Local(clock)
                 if self.undated.first().is_some_and(|first| first.time.0 != clock) =>
             {
@@ -171,7 +172,7 @@ impl Builder {
         }
     }
 
-    /// Returns the span of a new batch, unless all its readings have the time of the arrival.
+    /// Returns the span of a new batch, or `None` if every reading has the arrival time.
     pub(super) fn span(self, arrival: Arrival) -> Result<Option<MeasuredSpan>, Refusal> {
         let newest = |readings: &[Reading]| readings.iter().map(|reading| reading.time.0).max();
         let is_relative = !self.is_local && self.undated.iter().any(|reading| reading.time.0 != 0);
@@ -179,20 +180,20 @@ impl Builder {
             (None, None) => return Ok(None),
             (None, Some(_)) if arrival.time.is_none() && !is_relative => return Ok(None),
             (Some(_), Some(_)) if arrival.time.is_some() => {
-                return Err(Refusal::attribute("time", "some of the readings have a time of their own"));
+                return Err(Refusal::attribute("time", "cannot be used when only some readings have their own time"));
             }
             (Some(dated), None) => dated,
             (None, Some(_)) if self.is_local => arrival.time.unwrap_or(arrival.at).0,
             (None, Some(delay)) => arrival.time.unwrap_or(arrival.at).0 + delay,
-            // What arrived was measured before: so the readings without a time are the newest, and `readings` finds
-            // the arrival again.
+            // Measurement precedes arrival, so the undated readings are the newest. This lets `readings` recover their
+            // reference time from the span.
             (Some(dated), Some(delay)) => dated.max(arrival.at.0 + delay),
         };
         let readings = self.readings(Timestamp(last));
         Ok(readings.first().map(|oldest| MeasuredSpan { first: oldest.time, last: Timestamp(last) }))
     }
 
-    /// Returns the readings with the same time for all.
+    /// Returns the readings, all set to `time`.
     pub(super) fn readings_at(self, time: Timestamp) -> Vec<Reading> {
         let readings = self.dated.into_iter().chain(self.undated);
         readings.map(|reading| Reading { time, ..reading }).collect()

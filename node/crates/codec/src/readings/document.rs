@@ -1,24 +1,25 @@
-//! Tells values from documents. Other servers take any JSON as a value; here it may also be a resource or a message.
+//! Distinguishes values from documents. Other servers treat any JSON as a value; here it may also be a resource or
+//! message.
 
 use super::json::{self, Json};
 use crate::schema::{self, Root};
 
-/// Use of a JSON text.
+/// Classification of a JSON body.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum JsonKind {
-    /// A resource or message of the standard, or a contentInstance whose name is misspelt.
+    /// A standard resource or message, or a contentInstance with a misspelled root name.
     Document,
-    /// Anything else that has a value.
+    /// Any other non-empty JSON.
     Value,
     /// `{}`, `null` or nothing.
     Empty,
-    /// Not JSON.
+    /// Invalid JSON.
     Broken,
 }
 
 impl JsonKind {
-    /// Returns the kind of a text. It is a document if its one member is an object with such a name, so that
-    /// `{"container": {...}}` never becomes a value because it was sent to the wrong address.
+    /// Classifies a JSON body. The body is a document if its only member is an object named after a resource or
+    /// message. This prevents `{"container": {...}}` from being stored as a value when it is sent to the wrong address.
     pub fn of(octets: &[u8]) -> JsonKind {
         let octets = octets.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(octets);
         let Ok(text) = std::str::from_utf8(octets) else { return JsonKind::Broken };
@@ -42,7 +43,7 @@ impl JsonKind {
 fn is_document_name(name: &str) -> bool {
     const INSTANCE: &str = "contentinstance";
     let letters = name.chars().filter(char::is_ascii_alphabetic).map(|letter| letter.to_ascii_lowercase());
-    // Longer names cannot resemble it.
+    // Longer names cannot be within the edit distance.
     let letters: String = letters.take(2 * INSTANCE.len()).collect();
     matches!(schema::root(name), Some(Root::Resource(_) | Root::Message(_)))
         || strsim::damerau_levenshtein(&letters, INSTANCE) <= 2

@@ -1,4 +1,4 @@
-//! JSON as devices write it: numbers keep their digits, and `nan` is a value that is missing.
+//! Lenient JSON parser for device output: numbers keep their digits, and `nan` is a missing value.
 
 use super::READINGS_MAX;
 use crate::json::reader::Name;
@@ -6,7 +6,7 @@ use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visit
 use serde_json::value::RawValue;
 use std::{borrow::Cow, fmt};
 
-/// One level of a JSON value. What is below is opened when it is needed.
+/// One level of a JSON value. Nested values are parsed on demand.
 pub(super) enum Json<'a> {
     Null,
     Bool(bool),
@@ -18,7 +18,7 @@ pub(super) enum Json<'a> {
 
 pub(super) type Member<'a> = (Cow<'a, str>, &'a RawValue);
 
-/// Reads a JSON text and passes its value on.
+/// Parses JSON and passes the value to `read`.
 pub(super) fn with_value<T>(text: &str, read: impl FnOnce(&RawValue) -> T) -> Result<T, serde_json::Error> {
     match serde_json::from_str(text) {
         Ok(value) => Ok(read(value)),
@@ -26,12 +26,12 @@ pub(super) fn with_value<T>(text: &str, read: impl FnOnce(&RawValue) -> T) -> Re
     }
 }
 
-/// Returns true if a text is JSON.
+/// Returns true if `text` is one complete JSON value.
 pub(super) fn is_whole(text: &str) -> bool {
     with_value(text, |_| ()).is_ok()
 }
 
-/// Opens a value. `Err` if a text in it has an escape that stands for no character.
+/// Parses the top level of a value. Fails if a string has an invalid escape or there are more than `ITEMS_MAX` items.
 pub(super) fn open(value: &RawValue) -> Result<Json<'_>, serde_json::Error> {
     let text = value.get();
     Ok(match text.as_bytes() {
@@ -45,17 +45,17 @@ pub(super) fn open(value: &RawValue) -> Result<Json<'_>, serde_json::Error> {
     })
 }
 
-/// Returns true for an object, without opening it.
+/// Returns true for an object, without parsing it.
 pub(super) fn is_object(value: &RawValue) -> bool {
     value.get().starts_with('{')
 }
 
-/// Returns true for an object or a list, without opening it.
+/// Returns true for an object or array, without parsing it.
 pub(super) fn has_members(value: &RawValue) -> bool {
     value.get().starts_with(['{', '['])
 }
 
-/// Most items of a list or members of an object: more than a batch can need, and few enough to hold.
+/// Maximum number of array items or object members: more than any batch needs, but small enough to bound memory.
 const ITEMS_MAX: usize = 2 * READINGS_MAX;
 
 fn check_length<E: de::Error>(length: usize) -> Result<(), E> {
@@ -100,7 +100,8 @@ impl<'a> Visitor<'a> for Members {
     }
 }
 
-/// Replaces `nan`, `-inf` and similar words outside of strings, which C's printf and Python write and JSON does not have.
+/// Replaces `nan`, `-inf` and similar words outside strings with `null`. C's printf and Python emit them, but they are
+/// not valid JSON.
 fn with_null_for_nan(text: &str) -> String {
     let mut repaired = String::with_capacity(text.len());
     for (at, part) in strings_apart(text).enumerate() {
@@ -124,7 +125,7 @@ fn with_null_for_nan(text: &str) -> String {
     repaired
 }
 
-/// Splits a JSON text into what is outside and what is inside of strings, by turns. A string has both its quotes.
+/// Splits JSON into alternating segments outside and inside strings. String segments include their quotes.
 fn strings_apart(text: &str) -> impl Iterator<Item = &str> {
     let mut rest = text;
     let mut is_string = false;

@@ -1,4 +1,5 @@
-//! Readings in JSON: a value, the members of an object, ThingsBoard's messages, SenML, and lists of these.
+//! Extracts readings from JSON: a bare value, the members of an object, ThingsBoard messages, SenML, and arrays of
+//! these.
 
 mod senml;
 
@@ -13,14 +14,14 @@ use banyan_model::Refusal;
 use senml::Base;
 use serde_json::value::RawValue;
 
-/// Levels of objects within objects whose members are readings.
+/// Maximum nesting depth of objects whose members are readings.
 const DEPTH_MAX: usize = 16;
 
-/// Rules for objects.
+/// How objects are interpreted.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Dialect {
     Any,
-    /// Objects are records of RFC 8428.
+    /// Objects are RFC 8428 records.
     SenMl,
 }
 
@@ -32,10 +33,10 @@ pub(super) struct Members<'b> {
     pub(super) base: Base,
 }
 
-/// The time of a message, which all its values have.
+/// The time of a message, shared by all its values.
 struct MessageTime<'a> {
     time: MeasurementTime,
-    /// The member that tells it and is no reading.
+    /// The member that holds the time, and is therefore not a reading.
     member: Option<&'a RawValue>,
     place: Place<'a>,
 }
@@ -67,7 +68,7 @@ impl<'b> Members<'b> {
         for (at, message) in messages.iter().enumerate() {
             let place = Place::Item(place, at);
             match open(message, &place)? {
-                // Such a list has columns that nobody has named.
+                // A nested array has unnamed columns.
                 Json::List(_) => return Err(Stop::NoReadings),
                 message => self.message(message, &place)?,
             }
@@ -109,8 +110,8 @@ impl<'b> Members<'b> {
         }
     }
 
-    /// Returns the first time in the objects of a message that has none itself, as in Shelly's `params`. Counters may
-    /// have such a name, too.
+    /// Returns the first plausible time in the nested objects of a message that has no top-level time, as in Shelly's
+    /// `params`. Implausible values are skipped, because counters may be named like timestamps.
     fn time_below<'a>(
         &self,
         members: &[Member<'a>],
@@ -128,8 +129,8 @@ impl<'b> Members<'b> {
         })
     }
 
-    /// Adds each member as a reading. Those of objects and lists have names such as `ENERGY.Power`; `above` is the first
-    /// part of these.
+    /// Adds each member as a reading. Nested values get dotted names such as `ENERGY.Power`; `above` is the name
+    /// prefix.
     fn members(
         &mut self,
         members: &[Member<'_>],
@@ -182,7 +183,7 @@ impl<'b> Members<'b> {
     }
 }
 
-/// Returns the value of a reading; `None` for null and an empty text.
+/// Returns the value of a reading, or `None` for null and an empty string.
 pub(super) fn scalar(value: Json<'_>, place: &Place<'_>) -> Result<Option<Value>, Refusal> {
     Ok(match value {
         Json::Bool(value) => Some(Value::Bool(value)),
@@ -200,13 +201,13 @@ pub(super) fn open<'a>(value: &'a RawValue, place: &Place<'_>) -> Result<Json<'a
     json::open(value).map_err(|broken| place.refuse(broken))
 }
 
-/// Returns the time that a member tells.
+/// Parses the time in a member's value.
 pub(super) fn time_of(value: &RawValue, place: &Place<'_>) -> Result<MeasurementTime, Refusal> {
     match open(value, place)? {
         Json::Null => Ok(ON_ARRIVAL),
         Json::Number(digits) => Ok(time::since_1970(number(digits, place)?.to_f64())),
         Json::Text(text) => time::read(&text).map_err(|reason| place.refuse(reason)),
-        _ => Err(place.refuse("no time")),
+        _ => Err(place.refuse("invalid time; expected a string or a number")),
     }
 }
 
@@ -217,7 +218,7 @@ fn is_message(value: Option<&&RawValue>, place: &Place<'_>) -> Result<bool, Refu
     Ok(members.iter().any(is_time))
 }
 
-/// Returns true for a member that has the name of a time, unless it is a list or an object.
+/// Returns true for a scalar member that is named like a timestamp.
 fn is_time((name, value): &Member<'_>) -> bool {
     time::is_name(name) && !json::has_members(value)
 }

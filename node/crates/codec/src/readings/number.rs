@@ -1,18 +1,18 @@
-//! Numbers, which keep their digits: 21.50 stays 21.50.
+//! Numbers that preserve their digits: 21.50 stays 21.50.
 
 use std::fmt;
 
-/// A finite number as it was written, in the form of JSON.
+/// A finite number with its original digits, in JSON syntax.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Number(Box<str>);
 
-/// A text that may be a number.
+/// The result of parsing text as a number.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum NumberText {
     Number(Number),
-    /// `nan` and `inf`, which devices send for a sensor that does not answer.
+    /// `nan` and `inf`, which devices send for an unresponsive sensor.
     NoValue,
-    /// A number that no program could calculate with.
+    /// A number that overflows `f64`.
     TooLarge,
     Other,
 }
@@ -20,14 +20,14 @@ pub(super) enum NumberText {
 /// Meaning of a comma in a number.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Comma {
-    /// `21,5` is 21.5, but `1,000` may be a thousand and is no number.
+    /// `21,5` is 21.5, but `1,000` is ambiguous and not treated as a number.
     Unclear,
     /// `1,000` is 1.
     Decimal,
 }
 
 impl Number {
-    /// Returns the number of a JSON text, if it is not too large.
+    /// Parses a JSON number. Returns `None` if it overflows `f64`.
     pub(super) fn from_json(text: &str) -> Option<Number> {
         let number = Number(text.into());
         number.to_f64().is_finite().then_some(number)
@@ -41,14 +41,14 @@ impl Number {
         Number(digits.trim_end_matches('0').trim_end_matches('.').into())
     }
 
-    /// Returns a number that was calculated, without the digits that are due to binary fractions.
+    /// Converts a computed value, rounding away floating-point noise.
     pub(super) fn from_f64(number: f64) -> Option<Number> {
         let rounded: f64 = format!("{number:.13e}").parse().ok()?;
-        // A zero has no sign here.
+        // Adding 0.0 turns -0.0 into 0.0.
         rounded.is_finite().then(|| Number(format!("{}", rounded + 0.0).into()))
     }
 
-    /// Returns the sum, with as many decimals as the longer of both has.
+    /// Returns the sum, with as many decimals as the more precise operand.
     pub(super) fn plus(&self, other: &Number) -> Option<Number> {
         let decimals = |number: &Number| {
             let decimals = number.0.split_once('.').map_or(0, |(_, fraction)| fraction.len());
@@ -63,12 +63,12 @@ impl Number {
         }
     }
 
-    /// Returns the nearest binary number.
+    /// Returns the nearest `f64`.
     pub fn to_f64(&self) -> f64 {
         self.0.parse().unwrap_or(f64::INFINITY)
     }
 
-    /// Returns its digits, as JSON writes them.
+    /// Returns the number in JSON syntax.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -87,8 +87,8 @@ impl fmt::Display for Number {
 }
 
 impl NumberText {
-    /// Reads a number as people and devices write it: also `+5`, `.5`, `5.` and `21,5`. Leading zeros belong to a serial
-    /// number.
+    /// Parses a number leniently, including `+5`, `.5`, `5.` and `21,5`. Text with leading zeros is treated as a serial
+    /// number, not a number.
     pub(super) fn read(text: &str, comma: Comma) -> NumberText {
         let (sign, digits) = match text.as_bytes() {
             [b'-', ..] => ("-", &text[1..]),
@@ -132,7 +132,7 @@ fn is_digits(text: &str) -> bool {
     text.bytes().all(|octet| octet.is_ascii_digit())
 }
 
-/// Returns true for nothing, or `e`, a sign and digits.
+/// Returns true for an empty string, or `e` followed by an optional sign and digits.
 fn is_exponent(text: &str) -> bool {
     let digits = text.strip_prefix(['e', 'E']).map(|power| power.strip_prefix(['+', '-']).unwrap_or(power));
     digits.map_or(text.is_empty(), |digits| !digits.is_empty() && is_digits(digits))
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn no_value_and_too_much_are_told_apart() {
+    fn missing_values_are_distinguished_from_overflow() {
         for text in ["nan", "NaN", "-nan", "inf", "-Infinity"] {
             assert_eq!(NumberText::read(text, Comma::Unclear), NumberText::NoValue, "{text}");
         }
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn sums_and_means_have_no_digits_of_binary_fractions() {
+    fn sums_and_means_have_no_floating_point_noise() {
         let sum = |one, two| Number(one).plus(&Number(two)).map(|sum| sum.to_string());
         assert_eq!(sum("0.1".into(), "0.20".into()).as_deref(), Some("0.30"));
         assert_eq!(sum("20".into(), "1e1".into()).as_deref(), Some("30"));

@@ -1,9 +1,9 @@
-//! The place of a mistake in a batch: `[3].t` or `line 4: time`.
+//! The location of an error in a batch: `[3].t` or `line 4: time`.
 
 use banyan_model::Refusal;
 use std::fmt;
 
-/// A place, written only if something is wrong there.
+/// A location in a batch, formatted only when an error occurs.
 #[derive(Clone, Copy)]
 pub(super) enum Place<'a> {
     Top,
@@ -13,7 +13,7 @@ pub(super) enum Place<'a> {
 }
 
 impl Place<'_> {
-    /// Returns the refusal of what stands here.
+    /// Creates an error for the value at this location.
     pub(super) fn refuse(&self, reason: impl fmt::Display) -> Refusal {
         match self {
             Place::Top => Refusal::attribute("readings", reason),

@@ -1,4 +1,4 @@
-//! Times and spans as people type them into a query.
+//! Parses times and durations in query parameters.
 
 use super::time::{self, MeasurementTime};
 use crate::lexical;
@@ -7,7 +7,7 @@ use banyan_model::{Timestamp, time::XsdDuration};
 const UNITS: [(&str, u64); 6] =
     [("ms", 1), ("s", 1_000), ("m", 60_000), ("h", 3_600_000), ("d", 86_400_000), ("w", 7 * 86_400_000)];
 
-/// Reads a span: `15m`, `1h`, `7d`, or an xsd:duration such as `PT1H` and `P1M`.
+/// Parses a duration: `15m`, `1h`, `7d`, or an xsd:duration such as `PT1H` or `P1M`.
 pub fn duration(text: &str) -> Option<XsdDuration> {
     if text.starts_with('P') {
         return lexical::duration(text);
@@ -18,7 +18,7 @@ pub fn duration(text: &str) -> Option<XsdDuration> {
     Some(XsdDuration { negative: false, months: 0, millis })
 }
 
-/// Reads a point in time: a time, a date, or the span since then, such as `7d`. Without a zone it is UTC.
+/// Parses a point in time: a timestamp, a date, or a duration before `now`, such as `7d`. The default zone is UTC.
 pub fn point_in_time(text: &str, now: Timestamp) -> Option<Timestamp> {
     if let Some(span) = duration(text) {
         return now.checked_add(XsdDuration { negative: true, ..span });
@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_point_in_time_is_a_time_a_date_or_a_span_back() {
+    fn a_point_in_time_is_a_timestamp_a_date_or_a_duration_ago() {
         let now = Timestamp::parse("2026-12-23T12:00:00Z").unwrap();
         for (text, expected) in [
             ("2026-12-01T00:00:00+01:00", Some("2026-11-30T23:00:00Z")),

@@ -27,6 +27,6 @@ pub enum Value {
     Bool(bool),
 }
 
-/// Start of the unit of a reading whose text is binary data in base64url (`vd` in SenML). The released types have no other room
-/// for this, and no real unit starts with white space.
+/// Unit prefix that marks a reading's text as base64url binary data (`vd` in SenML). The released public types have no
+/// field for this, and no real unit starts with whitespace.
 pub(super) const BINARY: &str = " ";

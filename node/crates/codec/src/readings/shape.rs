@@ -1,4 +1,4 @@
-//! Decides by media type and first characters which form content has.
+//! Detects the content format from the media type and the first characters.
 
 use super::{
     Value,
@@ -12,7 +12,7 @@ use super::{
 };
 use banyan_model::Refusal;
 
-/// Longest text that is a reading, in octets. A longer one is a document.
+/// Maximum length of a text reading, in bytes. Longer text is treated as a document.
 const TEXT_MAX: usize = 256;
 
 const JSON: &str = "application/json";
@@ -27,9 +27,9 @@ enum Shape {
     SenMl,
     JsonLines,
     Csv,
-    /// The content tells.
+    /// Plain text. The format is detected from the content.
     Text,
-    /// The content tells, and its media type will be the one of its form.
+    /// No useful media type. Both the format and the media type are detected from the content.
     Unknown,
     Other,
 }
@@ -50,7 +50,7 @@ pub(super) fn read(
     let text = match std::str::from_utf8(octets) {
         Ok(text) => text,
         Err(_) if shape == Shape::Csv && table::is_nearly_one(octets) => {
-            return Err(Place::Top.refuse("not UTF-8; save the table as \"CSV UTF-8\""));
+            return Err(Place::Top.refuse("not valid UTF-8; save the file as \"CSV UTF-8\""));
         }
         Err(_) => return Ok(type_for(OCTETS)),
     };
@@ -75,7 +75,7 @@ impl Shape {
     fn of(media_type: &str) -> Shape {
         let essence = media_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
         match essence.as_str() {
-            // The type of `curl -d`, whatever it sends.
+            // `curl -d` sends this type regardless of the content.
             "" | "application/x-www-form-urlencoded" => Shape::Unknown,
             "text/plain" => Shape::Text,
             "application/json" | "text/json" => Shape::Json,
@@ -84,7 +84,7 @@ impl Shape {
             | "application/ndjson"
             | "application/jsonl"
             | "application/x-jsonlines" => Shape::JsonLines,
-            // Browsers on Windows call a table the last one.
+            // Browsers on Windows send CSV files as `application/vnd.ms-excel`.
             "text/csv" | "application/csv" | "text/tab-separated-values" | "application/vnd.ms-excel" => {
                 Shape::Csv
             }
@@ -93,7 +93,7 @@ impl Shape {
     }
 }
 
-/// Reads text whose form nobody has named.
+/// Parses text whose format is not declared.
 fn any(text: &str, shape: Shape, builder: &mut Builder) -> Result<&'static str, Stop> {
     let trimmed = text.trim();
     if trimmed.starts_with(['{', '[']) {
@@ -102,7 +102,7 @@ fn any(text: &str, shape: Shape, builder: &mut Builder) -> Result<&'static str, 
         if is_lines {
             return json_lines(text, builder).map(|()| JSON_LINES);
         }
-        // Text may begin with a bracket, too.
+        // Plain text may also start with a bracket.
         if shape == Shape::Unknown || json::is_whole(text) {
             return json(text, Dialect::Any, builder).map(|()| JSON);
         }
@@ -113,7 +113,7 @@ fn any(text: &str, shape: Shape, builder: &mut Builder) -> Result<&'static str, 
     value(trimmed, builder).map(|()| TEXT)
 }
 
-/// Reads a value that stands alone.
+/// Parses a bare value.
 fn value(text: &str, builder: &mut Builder) -> Result<(), Stop> {
     let value = match NumberText::read(text, Comma::Unclear) {
         NumberText::Number(number) => Value::Number(number),
@@ -133,7 +133,7 @@ fn json(text: &str, dialect: Dialect, builder: &mut Builder) -> Result<(), Stop>
     document(text, &mut Members::new(dialect, builder), &Place::Top)
 }
 
-/// Reads a document in each line.
+/// Parses one JSON document per line.
 fn json_lines(text: &str, builder: &mut Builder) -> Result<(), Stop> {
     let mut members = Members::new(Dialect::Any, builder);
     let mut lines = (1..).zip(text.lines()).filter(|(_, text)| !text.trim().is_empty());
@@ -142,5 +142,5 @@ fn json_lines(text: &str, builder: &mut Builder) -> Result<(), Stop> {
 
 fn document(text: &str, members: &mut Members<'_>, place: &Place<'_>) -> Result<(), Stop> {
     json::with_value(text, |value| members.document(value, place))
-        .map_err(|broken| place.refuse(format_args!("not JSON: {broken}")))?
+        .map_err(|broken| place.refuse(format_args!("invalid JSON: {broken}")))?
 }

@@ -1,6 +1,6 @@
-//! Summaries of readings by spans of time: minimum, maximum, mean, newest value and number.
+//! Aggregates readings per interval: minimum, maximum, mean, last value and count.
 //!
-//! A summary holds numbers, not readings, so a year of values takes as much memory as an hour.
+//! A summary holds only aggregates, so a year of values takes as much memory as an hour.
 
 use super::{Number, Reading, Value};
 use banyan_model::{
@@ -9,7 +9,7 @@ use banyan_model::{
 };
 use std::{collections::BTreeMap, mem, sync::Arc};
 
-/// Length of the spans, which begin at midnight, at full hours and on Mondays, UTC.
+/// Length of the aggregation intervals, which are aligned to full hours, midnight and Mondays in UTC.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Interval(Length);
 
@@ -19,15 +19,15 @@ enum Length {
     Months(i64),
 }
 
-/// Readings of one name and unit within a span.
+/// Aggregates for the readings with one name and unit within an interval.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[allow(missing_docs)]
 pub struct Summary {
-    /// Begin of the span.
+    /// Start of the interval.
     pub time: Timestamp,
     pub name: Option<Arc<str>>,
     pub unit: Option<Arc<str>>,
-    /// `None` if no value is a number; the same holds for the next two.
+    /// `None` if no value is numeric, as are `max` and `mean`.
     pub min: Option<Number>,
     pub max: Option<Number>,
     pub mean: Option<Number>,
@@ -37,10 +37,10 @@ pub struct Summary {
     pub count: u64,
 }
 
-/// Summarizes readings that come in order of time, oldest or newest first.
+/// Aggregates readings that are sorted by time, in either direction.
 pub struct Summarizer {
     interval: Interval,
-    /// Begin of the present span.
+    /// Start of the current interval.
     span: Timestamp,
     groups: BTreeMap<Quantity, Group>,
 }
@@ -61,7 +61,7 @@ struct Group {
 const MONDAY: i64 = 4 * 86_400_000;
 
 impl Interval {
-    /// Returns the interval of a duration, unless it is empty, negative or neither months nor a fixed time.
+    /// Converts a duration to an interval. Returns `None` if it is zero, negative, or mixes months with a fixed time.
     pub fn new(duration: XsdDuration) -> Option<Interval> {
         let length = match duration {
             XsdDuration { negative: false, months: 0, millis: 1.. } => {
@@ -73,7 +73,7 @@ impl Interval {
         Some(Interval(length))
     }
 
-    /// Returns the begin of the span that contains a time.
+    /// Returns the start of the interval that contains `time`.
     pub fn begin(self, time: Timestamp) -> Timestamp {
         match self.0 {
             Length::Millis(length) => Timestamp(time.0 - (time.0 - MONDAY).rem_euclid(length)),
@@ -89,12 +89,13 @@ impl Interval {
 }
 
 impl Summarizer {
-    /// Creates a summarizer without readings.
+    /// Creates an empty summarizer.
     pub fn new(interval: Interval) -> Summarizer {
         Summarizer { interval, span: Timestamp::FIRST, groups: BTreeMap::new() }
     }
 
-    /// Adds a reading. If it begins another span, the summaries of the present one are returned, by name.
+    /// Adds a reading. If the reading starts a new interval, returns the summaries of the previous interval, sorted by
+    /// name.
     pub fn add(&mut self, reading: Reading) -> Vec<Summary> {
         let Reading { time, name, value, unit } = reading;
         let span = self.interval.begin(time);
@@ -118,7 +119,7 @@ impl Summarizer {
         complete
     }
 
-    /// Returns the summaries of the present span, by name.
+    /// Closes the current interval and returns its summaries, sorted by name.
     pub fn end(&mut self) -> Vec<Summary> {
         let span = self.span;
         let groups = mem::take(&mut self.groups).into_iter();
@@ -137,7 +138,7 @@ impl Group {
             if self.max.as_ref().is_none_or(|(max, _)| size > *max) {
                 self.max = Some((size, number.clone()));
             }
-            // A sum could exceed every number.
+            // Use a running mean, because a sum could overflow.
             self.numbers += 1.0;
             self.mean += size / self.numbers - self.mean / self.numbers;
         }
@@ -188,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_span_has_the_same_summary_in_both_orders() {
+    fn an_interval_has_the_same_summary_in_both_orders() {
         let mut readings = [
             reading("2026-12-23T11:59:59.999Z", "power", "9"),
             reading("2026-12-23T12:00:00Z", "power", "21.50"),
@@ -213,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_have_a_number_and_a_newest_value_only() {
+    fn text_readings_have_only_a_count_and_a_last_value() {
         let mut summarizer = Summarizer::new(Interval::new(duration("P1D").unwrap()).unwrap());
         summarizer.add(reading("2026-12-23T12:00:00Z", "state", "on"));
         summarizer.add(reading("2026-12-23T13:00:00Z", "state", "off"));
@@ -222,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn the_mean_of_huge_numbers_is_a_number() {
+    fn the_mean_of_huge_numbers_does_not_overflow() {
         let mut summarizer = Summarizer::new(Interval::new(duration("P1D").unwrap()).unwrap());
         for value in ["1.7e308", "1.7e308", "-1.7e308", "-1.7e308"] {
             summarizer.add(reading("2026-12-23T12:00:00Z", "x", value));
@@ -231,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn spans_begin_at_full_hours_midnight_mondays_and_months() {
+    fn intervals_start_at_full_hours_midnight_mondays_and_months() {
         let time = Timestamp::parse("2026-12-23T13:47:11.5Z").unwrap();
         for (text, begin) in [
             ("15m", "2026-12-23T13:45:00Z"),

@@ -1,5 +1,5 @@
-//! Tables with a header and a column `time`, as spreadsheets and programs save them. Each other column is a quantity,
-//! unless the columns are those that [`super::Writer`] writes: name, value and unit.
+//! Parses CSV with a header and a `time` column, as spreadsheets and other tools export it. Every other column is a
+//! quantity, unless the columns are the ones that [`super::Writer`] writes: name, value and unit.
 
 use super::{
     Value,
@@ -12,36 +12,37 @@ use banyan_model::Refusal;
 use csv::{Position, ReaderBuilder, StringRecord};
 use std::sync::Arc;
 
-/// Addition to the name of the column with the times, if they are UTC without saying so: spreadsheets know no zones.
+/// Suffix of the time column's name when its values are UTC without a zone, because spreadsheets do not support time
+/// zones.
 pub(super) const IN_UTC: &str = " (UTC)";
 
-/// First characters with which spreadsheets let a formula begin.
+/// Leading characters that make a spreadsheet treat a cell as a formula.
 const FORMULA: [char; 6] = ['=', '+', '-', '@', '\t', '\r'];
 
-/// Use of a column.
+/// Role of a column.
 #[derive(Clone)]
 enum Column {
-    /// True if it is in UTC.
+    /// The time column. The flag is true if its values are in UTC.
     Time(bool),
     Name,
     Value,
     Unit,
     /// Values of the quantity with this name.
     Quantity(Arc<str>),
-    /// A column without a name, which has to be empty.
+    /// An unnamed column, which must be empty.
     Empty,
 }
 
-/// Header of a table, with its separator.
+/// A CSV header and its separator.
 struct Header {
     separator: u8,
     cells: Vec<String>,
-    /// Octets before the header.
+    /// Byte offset of the header.
     begins_at: usize,
 }
 
 impl Header {
-    /// Finds the header: the first line, after an empty one or Excel's `sep=;`.
+    /// Finds the header: the first line that is neither empty nor Excel's `sep=;`.
     fn find(text: &str) -> Option<Header> {
         let mut begins_at = 0;
         let mut named = None;
@@ -52,7 +53,7 @@ impl Header {
             begins_at += if is_header { 0 } else { line.len() };
             is_header
         })?;
-        // To make a reader for a separator takes longer than to read a value.
+        // Creating a CSV reader costs more than parsing a value, so only try separators that occur in the line.
         let is_in_line = |separator: &u8| line.as_bytes().contains(separator);
         let separators: Vec<u8> = match named {
             Some(named) => vec![named],
@@ -71,7 +72,7 @@ impl Header {
     }
 
     fn comma(&self) -> Comma {
-        // Where a comma separates decimals, it cannot separate cells.
+        // Semicolons are used as separators in locales with a decimal comma.
         if self.separator == b';' { Comma::Decimal } else { Comma::Unclear }
     }
 
@@ -93,20 +94,21 @@ impl Header {
     }
 }
 
-/// Returns true if text is a table with a column `time` and at least one row.
+/// Returns true if `text` is CSV with a `time` column and at least one row.
 pub(super) fn has_times(text: &str) -> bool {
-    // Most contents are a single value.
+    // Fast path: most content is a single value.
     text.trim().contains('\n')
         && Header::find(text)
             .is_some_and(|header| header.cells.len() > 1 && text[header.begins_at..].trim().contains('\n'))
 }
 
-/// Returns true if octets are a table apart from letters such as `ä` and `°`, which older programs save in their own way.
+/// Returns true if the input is CSV except for characters such as `ä` and `°`, which older software saves in legacy
+/// encodings.
 pub(super) fn is_nearly_one(octets: &[u8]) -> bool {
     Header::find(&String::from_utf8_lossy(octets)).is_some()
 }
 
-/// Adds the readings of a table.
+/// Adds the readings in a CSV document.
 pub(super) fn read(text: &str, builder: &mut Builder) -> Result<(), Stop> {
     let header = Header::find(text).ok_or(Stop::NoReadings)?;
     let columns = header.columns(builder)?;
@@ -117,7 +119,7 @@ pub(super) fn read(text: &str, builder: &mut Builder) -> Result<(), Stop> {
     let mut row = StringRecord::new();
     while rows.read_record(&mut row).map_err(|broken| Place::Top.refuse(broken))? {
         let line = Place::Line(lines_before + row.position().map_or(0, |begin| line_of(begin, table)));
-        // Spreadsheets save rows that were emptied.
+        // Spreadsheets also export rows that were cleared.
         if row.iter().all(|cell| cell.trim().is_empty()) {
             continue;
         }
@@ -130,7 +132,7 @@ pub(super) fn read(text: &str, builder: &mut Builder) -> Result<(), Stop> {
     Ok(())
 }
 
-/// Returns the line of a row, whose begin includes the empty lines before it.
+/// Returns the line number of a row. The position from the CSV reader is before any preceding empty lines.
 fn line_of(begin: &Position, table: &str) -> u64 {
     let from = usize::try_from(begin.byte()).unwrap_or_default();
     let octets = table.as_bytes().iter().skip(from);
@@ -182,7 +184,7 @@ fn add_row(
 
 fn time_of(cell: &str, is_utc: bool) -> Result<MeasurementTime, String> {
     if cell.trim().is_empty() {
-        return Err("empty".to_owned());
+        return Err("must not be empty".to_owned());
     }
     Ok(match time::read(cell)? {
         MeasurementTime::Local(clock) if is_utc => MeasurementTime::At(banyan_model::Timestamp(clock)),
@@ -209,7 +211,7 @@ enum Plain {
     TooLarge,
 }
 
-/// Reads a cell without a mark.
+/// Parses a cell that has no escape prefix.
 fn plain(cell: &str, comma: Comma) -> Plain {
     let text = cell.trim();
     match NumberText::read(text, comma) {
@@ -223,28 +225,28 @@ fn plain(cell: &str, comma: Comma) -> Plain {
     }
 }
 
-/// First character of a text that would be taken for something else: a number, or a formula.
+/// Escape prefix for text that would otherwise be interpreted as a number or formula.
 const MARK: char = '\'';
 
-/// Returns true if a value is read as the text that it is.
+/// Returns true if a text value is parsed back unchanged without escaping.
 pub(super) fn is_plain_text(text: &str, comma: Comma) -> bool {
     !text.starts_with(FORMULA)
         && matches!(plain(text, comma), Plain::Value(Value::Text(read)) if *read == *text)
 }
 
-/// Returns true if a name or unit is read as what it is.
+/// Returns true if a name or unit needs no escaping.
 pub(super) fn is_plain_name(text: &str) -> bool {
     !text.starts_with(FORMULA)
 }
 
-/// Returns a text with a mark, if it needs one.
+/// Adds the escape prefix to `text` if needed.
 pub(super) fn marked(text: &str, is_plain: impl Fn(&str) -> bool) -> String {
-    // The mark of a text that begins like a marked one is doubled.
+    // Text that already looks escaped gets a second prefix.
     let is_clear = is_plain(text.trim_start_matches(MARK)) && is_plain(text);
     if is_clear { text.to_owned() } else { format!("{MARK}{text}") }
 }
 
-/// Returns the text without the mark that [`marked`] gave it.
+/// Removes the escape prefix that [`marked`] added.
 fn unmarked(cell: &str, is_plain: impl Fn(&str) -> bool) -> &str {
     match cell.strip_prefix(MARK) {
         Some(text) if !(is_plain(text.trim_start_matches(MARK)) && is_plain(text)) => text,

@@ -1,35 +1,35 @@
-//! Times as devices and spreadsheets write them.
+//! Parses times in the formats that devices and spreadsheets produce.
 //!
-//! Many clocks say less than they seem to: until a device has asked the network for the time, it counts from 1970, and
-//! its local time may lack the zone.
+//! Device clocks are often unreliable: they count from 1970 until they are synchronized, and local times may lack a
+//! zone.
 
 use super::number::{Comma, NumberText};
 use banyan_model::Timestamp;
 
-/// Names of the member or column that has the time, in lower case.
+/// Lowercase names of members or columns that hold the time.
 const NAMES: [&str; 5] = ["time", "ts", "timestamp", "datetime", "received_at"];
 
 const HOUR: i64 = 3_600_000;
 
-/// Numbers below this are no seconds since 1970 (1978, as in RFC 8428 4.5.3).
+/// Smaller numbers are not treated as Unix timestamps (the threshold is in 1978, as in RFC 8428 4.5.3).
 pub(super) const SECONDS_MIN: f64 = 268_435_456.0;
 
-/// Time of a reading, as far as its content tells it.
+/// Time of a reading, as far as the content specifies it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum MeasurementTime {
     At(Timestamp),
-    /// Milliseconds after the arrival, mostly 0 or less.
+    /// Offset from the arrival time in milliseconds, usually 0 or negative.
     AfterArrival(i64),
-    /// A clock without a zone, in milliseconds, as if it were UTC.
+    /// A local time without a zone, in milliseconds since 1970 as if it were UTC.
     Local(i64),
 }
 
 pub(super) const ON_ARRIVAL: MeasurementTime = MeasurementTime::AfterArrival(0);
 
-/// Difference between a local time and UTC.
+/// A UTC offset.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Zone {
-    /// Milliseconds that the local clock is ahead.
+    /// Milliseconds by which local time is ahead of UTC.
     ahead: i64,
 }
 
@@ -49,7 +49,7 @@ impl Zone {
 /// 2000-01-01T00:00:00Z.
 const NEW_YEAR_2000: i64 = 946_684_800_000;
 
-/// Returns true if a member or column of this name has the time.
+/// Returns true if a member or column with this name holds the time.
 pub(super) fn is_name(name: &str) -> bool {
     NAMES.iter().any(|known| name.eq_ignore_ascii_case(known))
 }
@@ -76,7 +76,7 @@ pub(super) fn read(text: &str) -> Result<MeasurementTime, String> {
     })
 }
 
-/// Reads a number of seconds, milliseconds, microseconds or nanoseconds since 1970, whichever gives a year of today.
+/// Interprets a Unix timestamp as seconds, milliseconds, microseconds or nanoseconds, whichever gives a plausible year.
 pub(super) fn since_1970(number: f64) -> MeasurementTime {
     let millis = match number.abs() {
         1e17.. => number / 1e6,
@@ -88,20 +88,20 @@ pub(super) fn since_1970(number: f64) -> MeasurementTime {
     MeasurementTime::At(from_millis(millis))
 }
 
-/// Returns the nearest time within the calendar.
+/// Converts milliseconds to a timestamp, clamped to the supported range.
 pub(super) fn from_millis(millis: f64) -> Timestamp {
     // The cast saturates.
     Timestamp(millis.round() as i64).clamp(Timestamp::FIRST, Timestamp::LAST)
 }
 
-/// Returns true for times of a clock that nobody has set.
+/// Returns true for times from a clock that has not been set.
 fn is_unset(at: Timestamp) -> bool {
     (0..365 * 24 * HOUR).contains(&at.0)
 }
 
 fn no_time(text: &str) -> String {
     let text: String = text.chars().take(40).collect();
-    format!("{text:?} is no time, such as 2026-12-23T12:00:00Z or 1766448000")
+    format!("invalid time {text:?}; expected a time such as 2026-12-23T12:00:00Z or 1766448000")
 }
 
 /// Returns true for `12:00` and `12:00:00`.
@@ -109,7 +109,8 @@ fn is_clock(text: &str) -> bool {
     text.contains(':') && text.split(':').all(|part| matches!(part.len(), 1..=2) && is_digits(part))
 }
 
-/// Returns `YYYY-MM-DD` for this form, `YYYY/MM/DD` or `DD.MM.YYYY`; `None` for anything else.
+/// Normalizes `YYYY-MM-DD`, `YYYY/MM/DD` or `DD.MM.YYYY` to `YYYY-MM-DD`. Fails if the order of day and month is
+/// ambiguous, and returns `None` for anything else.
 fn normal_date(text: &str) -> Result<Option<String>, String> {
     let parts: Vec<&str> = text.split(['-', '/', '.']).collect();
     let [first, second, third] = parts[..] else { return Ok(None) };
@@ -121,14 +122,14 @@ fn normal_date(text: &str) -> Result<Option<String>, String> {
         (1..=2, 4) if text.contains('.') => Some(format!("{third}-{second:0>2}-{first:0>2}")),
         (1..=2, 4) => {
             return Err(format!(
-                "{text} may begin with the day or the month: write {third}-12-31 for 31 December"
+                "ambiguous date {text}: it could start with the day or the month; use YYYY-MM-DD, such as {third}-12-31"
             ));
         }
         _ => None,
     })
 }
 
-/// Returns `hh:mm:ss`, with a fraction if there is one, for a clock that may lack seconds or a leading zero.
+/// Normalizes a time of day that may lack seconds or a leading zero to `hh:mm:ss`, keeping any fraction.
 fn normal_clock(text: &str) -> String {
     let text = text.replace(',', ".");
     match text.split(':').collect::<Vec<_>>()[..] {
@@ -139,7 +140,7 @@ fn normal_clock(text: &str) -> String {
     }
 }
 
-/// Returns a zone as xsd:dateTime has it; `None` if it is none. No zone stays none.
+/// Normalizes a zone to the xsd:dateTime form. Returns `None` if it is invalid. An empty zone stays empty.
 fn normal_zone(text: &str) -> Option<String> {
     let is_utc = ["z", "utc", "gmt"].iter().any(|name| text.eq_ignore_ascii_case(name));
     match text.as_bytes() {
@@ -190,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_is_not_set_counts_as_the_arrival() {
+    fn an_unset_clock_falls_back_to_the_arrival_time() {
         for text in
             ["1970-01-01T00:00:07", "1970-01-02T00:00:00Z", "35", "0", "-5", "86400000", "17:00", "9:05:30"]
         {
@@ -201,15 +202,15 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_time_is_refused_with_the_cause() {
+    fn an_invalid_time_is_rejected_with_the_cause() {
         for (text, cause) in [
-            ("yesterday", "no time"),
-            ("", "no time"),
-            ("2026-13-01T00:00:00Z", "no time"),
-            ("2026-12-23T12:00:00+1", "no time"),
-            ("2026-12-23T12:00:00 Uhr", "no time"),
-            ("é026-12-23", "no time"),
-            ("2026-12-23T12:00:00+é1", "no time"),
+            ("yesterday", "invalid time"),
+            ("", "invalid time"),
+            ("2026-13-01T00:00:00Z", "invalid time"),
+            ("2026-12-23T12:00:00+1", "invalid time"),
+            ("2026-12-23T12:00:00 Uhr", "invalid time"),
+            ("é026-12-23", "invalid time"),
+            ("2026-12-23T12:00:00+é1", "invalid time"),
             ("12/11/2026 12:00", "the day or the month"),
         ] {
             let reason = read(text).unwrap_err();
@@ -218,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn zones_are_differences_to_utc() {
+    fn zones_are_utc_offsets() {
         for (text, hours) in [("+01:00", Some(1)), ("Z", Some(0)), ("-0230", None), ("Europe/Berlin", None)] {
             let local = Zone::parse(text).map(|zone| zone.time(0).0 / HOUR);
             match hours {

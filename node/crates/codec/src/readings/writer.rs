@@ -10,18 +10,18 @@ use banyan_model::Timestamp;
 use csv::{Terminator, WriterBuilder};
 use std::{iter, sync::Arc};
 
-/// Form of an answer.
+/// Output format of a response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Format {
-    /// A list with a reading in each line.
+    /// A JSON array with one reading per line.
     Json,
-    /// An object in each line, without a list around them.
+    /// One JSON object per line, without an enclosing array.
     JsonLines,
-    /// A table with commas.
+    /// Comma-separated values.
     Csv,
     /// RFC 8428.
     SenMl,
-    /// A table that Excel opens with dates and numbers. `has_decimal_comma`: for the countries that write 21,5.
+    /// CSV in which Excel recognizes dates and numbers. `has_decimal_comma` is for locales that write 21,5.
     #[allow(missing_docs)]
     Excel { has_decimal_comma: bool },
 }
@@ -38,7 +38,7 @@ impl Format {
     }
 }
 
-/// Writes one document, in parts.
+/// Writes one document in chunks.
 #[derive(Debug)]
 pub struct Writer {
     format: Format,
@@ -58,7 +58,7 @@ enum Cell<'a> {
     Count(u64),
 }
 
-/// SenML name of a reading without a name, and the prefix of a name that SenML does not allow to start as it does.
+/// SenML name for an unnamed reading. Also prefixed to a name whose first character SenML does not allow.
 const UNNAMED: &str = "value";
 
 const READING: [&str; 3] = ["name", "value", "unit"];
@@ -75,7 +75,7 @@ impl Writer {
         self.format
     }
 
-    /// Returns the begin of the document.
+    /// Returns the first chunk of the document.
     pub fn begin(&self) -> Vec<u8> {
         let text = match self.format {
             Format::Json | Format::SenMl => "[".to_owned(),
@@ -83,14 +83,14 @@ impl Writer {
             Format::Csv => format!("time,{}\n", self.columns.join(",")),
             Format::Excel { has_decimal_comma } => {
                 let separator = if has_decimal_comma { ";" } else { "," };
-                // Without the first character Excel takes the text for one in an older character set.
+                // Without the byte order mark, Excel assumes a legacy encoding.
                 format!("\u{FEFF}time{IN_UTC}{separator}{}\r\n", self.columns.join(separator))
             }
         };
         text.into_bytes()
     }
 
-    /// Returns the next part of the document, with these readings.
+    /// Returns the next chunk of the document, containing these readings.
     pub fn readings(&mut self, readings: &[Reading]) -> Vec<u8> {
         self.rows(readings, |reading| {
             let Reading { time, name, value, unit } = reading;
@@ -104,7 +104,7 @@ impl Writer {
         })
     }
 
-    /// Returns the next part of the document, with these summaries.
+    /// Returns the next chunk of the document, containing these summaries.
     pub fn summaries(&mut self, summaries: &[Summary]) -> Vec<u8> {
         if self.format == Format::SenMl {
             return self.readings(&summaries.iter().flat_map(as_readings).collect::<Vec<_>>());
@@ -124,7 +124,7 @@ impl Writer {
         })
     }
 
-    /// Returns the end of the document.
+    /// Returns the final chunk of the document.
     pub fn end(&self) -> &'static [u8] {
         match self.format {
             Format::Json | Format::SenMl if self.is_empty => b"]\n",
@@ -191,11 +191,11 @@ fn table_rows<'r, R, const N: usize>(
     for row in rows {
         let (time, cells) = cells(row);
         let cells = iter::once(time).chain(cells);
-        table.write_record(cells).expect("a vector takes rows of equal length");
+        table.write_record(cells).expect("writing rows of equal length to a Vec cannot fail");
     }
 }
 
-/// Writes a reading or summary as an object with the names of the columns.
+/// Writes a reading or summary as an object keyed by column name.
 fn object(out: &mut Vec<u8>, time: Timestamp, columns: &[&str], cells: &[Cell<'_>]) {
     out.extend_from_slice(format!("{{\"time\":\"{time}\"").as_bytes());
     for (column, cell) in columns.iter().zip(cells) {
@@ -207,7 +207,7 @@ fn object(out: &mut Vec<u8>, time: Timestamp, columns: &[&str], cells: &[Cell<'_
     out.push(b'}');
 }
 
-/// Writes a reading as a record of SenML.
+/// Writes a reading as a SenML record.
 fn record(out: &mut Vec<u8>, Timestamp(millis): Timestamp, cells: &[Cell<'_>]) {
     let seconds = Number::from_millis(millis);
     out.extend_from_slice(format!("{{\"t\":{seconds}").as_bytes());
@@ -251,12 +251,12 @@ fn write_senml_name(out: &mut Vec<u8>, name: &str) {
     }
 }
 
-/// Returns a name or unit as a CSV cell, with an apostrophe if a spreadsheet would take it for a formula.
+/// Returns a name or unit as a CSV cell, prefixed with an apostrophe if a spreadsheet would treat it as a formula.
 pub fn csv_name(name: &str) -> String {
     Cell::Name(name).in_table(Comma::Unclear)
 }
 
-/// Returns a text value as a CSV cell, with an apostrophe if it would be taken for a formula or a number.
+/// Returns a text value as a CSV cell, prefixed with an apostrophe if it would be treated as a formula or number.
 pub fn csv_text(text: &str) -> String {
     text_cell(text, Comma::Unclear)
 }
@@ -307,14 +307,14 @@ impl<'a> Cell<'a> {
 }
 
 fn write_text(out: &mut Vec<u8>, text: &str) {
-    serde_json::to_writer(out, text).expect("a vector takes every text");
+    serde_json::to_writer(out, text).expect("writing a string to a Vec cannot fail");
 }
 
 fn with_comma(digits: &str, comma: Comma) -> String {
     if comma == Comma::Decimal { digits.replace('.', ",") } else { digits.to_owned() }
 }
 
-/// Returns the values of a summary as readings, for a format that knows nothing else.
+/// Converts a summary to readings, for a format that can only represent readings.
 fn as_readings(summary: &Summary) -> Vec<Reading> {
     let Summary { time, name, unit, min, max, mean, last, count } = summary;
     let reading = |part: &str, value, unit: &Option<Arc<str>>| Reading {

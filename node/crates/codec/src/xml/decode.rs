@@ -22,7 +22,7 @@ pub(crate) fn document(text: &str, limits: &Limits, expect: Expect) -> Result<Do
     let tag = loop {
         match decoder.reader.next()? {
             Token::Start(tag) => break tag,
-            // White space; the reader refuses everything else.
+            // Whitespace; the reader rejects anything else.
             Token::Text(_) | Token::End => {}
             Token::Eof => return Err(decoder.reader.ill_formed("there is no root element")),
         }
@@ -31,7 +31,7 @@ pub(crate) fn document(text: &str, limits: &Limits, expect: Expect) -> Result<Do
     loop {
         match decoder.reader.next()? {
             Token::Eof => return Ok(root),
-            Token::Start(tag) => return Err(refuse(tag.name(), "a second root element")),
+            Token::Start(tag) => return Err(refuse(tag.name(), "only one root element is allowed")),
             Token::Text(_) | Token::End => {}
         }
     }
@@ -56,7 +56,7 @@ impl<'a> Decoder<'a> {
         let root = match root {
             Some(Root::Resource(base)) => Root::Resource(self.specialised(tag, base)?),
             Some(other) => other,
-            None => return Err(refuse(name, "no resource, attribute or message of this name")),
+            None => return Err(refuse(name, "unknown resource type, attribute or message")),
         };
         expect.admit(name, root)?;
         match root {
@@ -73,7 +73,7 @@ impl<'a> Decoder<'a> {
         match self.xsi_type(tag)? {
             // The element's own type adds no information.
             Some(named) if !base.name().eq_ignore_ascii_case(&named) => schema::specialised(base, &named)
-                .ok_or_else(|| refuse(base.name(), format_args!("xsi:type {named} is not known here"))),
+                .ok_or_else(|| refuse(base.name(), format_args!("unknown xsi:type {named}"))),
             _ => Ok(base),
         }
     }
@@ -100,7 +100,7 @@ impl<'a> Decoder<'a> {
                 (derived, true)
             }
             (Some(_), Some(named)) => {
-                return Err(refuse(tag.name(), format_args!("xsi:type {named} is not known here")));
+                return Err(refuse(tag.name(), format_args!("unknown xsi:type {named}")));
             }
         };
         let owner = tag.name();
@@ -136,7 +136,7 @@ impl<'a> Decoder<'a> {
                 Token::Start(child) => self.child(&child, &mut collector, owner)?,
                 Token::Text(piece) if text_field.is_some() => text.push(piece),
                 Token::Text(piece) if is_blank(&piece) => {}
-                Token::Text(_) => return Err(refuse(owner, "text where only elements are allowed")),
+                Token::Text(_) => return Err(refuse(owner, "must contain only elements, not text")),
                 Token::End | Token::Eof => break,
             }
         }
@@ -198,7 +198,7 @@ impl<'a> Decoder<'a> {
             }
             Shape::Any => {
                 let mut holder = self.element(tag)?;
-                // The name is that of the field.
+                // The field supplies the name.
                 holder.name.clear();
                 holder.namespace.clear();
                 Ok(Value::Any(holder))
@@ -263,7 +263,7 @@ impl<'a> Decoder<'a> {
                     if v2.is_some() {
                         return Err(refuse(
                             child.name(),
-                            "content holds one of binaryContent and textContent, once",
+                            "content must have exactly one binaryContent or textContent",
                         ));
                     }
                     self.no_attributes(&child)?;
@@ -283,7 +283,7 @@ impl<'a> Decoder<'a> {
             }
         }
         let (form, bytes) = match v2 {
-            Some(_) if !is_blank(v1.as_str()) => return Err(refuse("content", "text beside an element")),
+            Some(_) if !is_blank(v1.as_str()) => return Err(refuse("content", "cannot contain both text and a child element")),
             Some(v2) => v2,
             None => {
                 let bytes = lexical::base64(v1.as_str().trim_matches(lexical::is_space));
@@ -293,14 +293,14 @@ impl<'a> Decoder<'a> {
         Ok(Content { content_type, bytes, form })
     }
 
-    /// Reads an element without interpretation. Text between its children is joined; white space between them is
-    /// dropped as layout.
+    /// Reads an element without interpreting it. Text between its children is concatenated, and dropped if it is only
+    /// whitespace.
     fn element(&mut self, tag: &Tag<'a>) -> Result<Element, Refusal> {
         let name = xml_name(tag.name())?;
         let mut element = Element { namespace: tag.space.uri().to_owned(), name, ..Element::default() };
         self.reader.attributes(tag, |attribute| {
             if attribute.space == Space::Xsi {
-                // The type is named by a prefix, which may have another meaning in the document that is written later.
+                // The type name uses a prefix, which may be bound differently when the document is re-encoded.
                 return ignore_xsi(&attribute);
             }
             let name = match &attribute.space {
@@ -308,7 +308,7 @@ impl<'a> Decoder<'a> {
                 space => format!("{{{}}}{}", space.uri(), xml_name(attribute.name)?),
             };
             if element.attributes.iter().any(|(other, _)| *other == name) {
-                return Err(refuse(&name, "stands more than once"));
+                return Err(refuse(&name, "appears more than once"));
             }
             element.attributes.push((name, attribute.value.into_owned()));
             Ok(())
@@ -346,13 +346,13 @@ impl<'a> Decoder<'a> {
                     visit(self, &child)?;
                 }
                 Token::Text(piece) if is_blank(&piece) => {}
-                Token::Text(_) => return Err(refuse(owner, "text where only elements are allowed")),
+                Token::Text(_) => return Err(refuse(owner, "must contain only elements, not text")),
                 Token::End | Token::Eof => return Ok(()),
             }
         }
     }
 
-    /// Returns the text of an element that may not have children.
+    /// Returns the text of an element that must not have children.
     fn text(&mut self, tag: &Tag<'a>) -> Result<Text<'a>, Refusal> {
         let mut text = Text::default();
         loop {
@@ -380,7 +380,7 @@ impl<'a> Decoder<'a> {
         Ok(content_type)
     }
 
-    /// Reads the attribute `name`, in any qualification, of an element that may have no others.
+    /// Reads the attribute `name`, qualified or not, of an element that must have no other attributes.
     fn own_attributes(
         &mut self,
         tag: &Tag<'a>,
@@ -392,7 +392,7 @@ impl<'a> Decoder<'a> {
             Space::Xsi => ignore_xsi(&attribute),
             Space::None | Space::M2m | Space::Xmime if attribute.name == name => {
                 if std::mem::replace(&mut is_present, true) {
-                    return Err(refuse(name, "stands more than once"));
+                    return Err(refuse(name, "appears more than once"));
                 }
                 take(attribute.value);
                 Ok(())
@@ -415,7 +415,7 @@ impl<'a> Decoder<'a> {
     }
 }
 
-/// Text in pieces, borrowed as long as there is only one.
+/// Accumulates text fragments. A single fragment stays borrowed.
 #[derive(Default)]
 struct Text<'a>(Cow<'a, str>);
 
@@ -443,7 +443,7 @@ fn refuse(name: &str, why: impl std::fmt::Display) -> Refusal {
 
 fn struct_def(tag: &Tag<'_>, name: &str) -> Result<&'static StructDef, Refusal> {
     // A test of `schema` checks that the tables define every struct they name.
-    tables::struct_def(name).ok_or_else(|| refuse(tag.name(), Reason::from("has no definition")))
+    tables::struct_def(name).ok_or_else(|| refuse(tag.name(), Reason::from("has no schema definition")))
 }
 
 /// Selects a struct without xsi:type: the declared one, unless it is abstract (has no fields) or a field of the derived
@@ -475,11 +475,11 @@ fn is_attribute(field: &FieldDef, attribute: &Attr<'_>) -> bool {
 fn ignore_xsi(attribute: &Attr<'_>) -> Result<(), Refusal> {
     match attribute.name {
         "type" | "schemaLocation" | "noNamespaceSchemaLocation" => Ok(()),
-        other => Err(refuse(&format!("xsi:{other}"), "is not accepted")),
+        other => Err(refuse(&format!("xsi:{other}"), "is not supported")),
     }
 }
 
-/// Returns a name for a refusal, with its namespace only if that is a foreign one.
+/// Formats a name for an error message, including its namespace only if that is foreign.
 fn shown<'n>(space: &Space, name: &'n str) -> Cow<'n, str> {
     match space {
         Space::None | Space::M2m => name.into(),
@@ -488,5 +488,5 @@ fn shown<'n>(space: &Space, name: &'n str) -> Cow<'n, str> {
 }
 
 fn xml_name(name: &str) -> Result<String, Refusal> {
-    if is_ncname(name) { Ok(name.to_owned()) } else { Err(refuse(name, "not an XML name")) }
+    if is_ncname(name) { Ok(name.to_owned()) } else { Err(refuse(name, "not a valid XML name")) }
 }

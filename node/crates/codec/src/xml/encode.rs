@@ -37,7 +37,8 @@ pub(crate) fn message(edition: Edition, def: &'static StructDef, message: &Struc
     writer.end()
 }
 
-/// Returns the document for a representation, or one list of it, whose lists continue, and the positions where they do.
+/// Encodes a representation, or one of its lists, for streaming. Returns the document and the offsets at which more
+/// list entries can be inserted.
 pub(crate) fn open(edition: Edition, of: ListHolder<'_>) -> (String, Vec<Gap>) {
     let (mut writer, name) = match of {
         ListHolder::Representation(whole) => {
@@ -61,12 +62,12 @@ pub(crate) fn open(edition: Edition, of: ListHolder<'_>) -> (String, Vec<Gap>) {
     let mut gaps = writer.gaps.take().unwrap_or_default();
     let before = writer.out.len();
     let out = writer.end();
-    // The namespace declarations of the root were inserted before all of them.
+    // The root's namespace declarations were inserted before every gap.
     gaps.iter_mut().for_each(|gap| gap.at += out.len() - before);
     (out, gaps)
 }
 
-/// Returns further entries of a list.
+/// Encodes additional list entries.
 pub(crate) fn entries(edition: Edition, entries: &[NamedReference]) -> String {
     let mut writer = Writer::fragment(edition);
     entries.iter().for_each(|entry| writer.named_reference(entry));
@@ -76,7 +77,7 @@ pub(crate) fn entries(edition: Edition, entries: &[NamedReference]) -> String {
 struct Writer {
     edition: Edition,
     out: String,
-    /// Ends of the written lists, if they continue.
+    /// End offsets of the lists written so far. Only tracked when streaming.
     gaps: Option<Vec<Gap>>,
     root: &'static str,
     /// Position for the root's namespace declarations, which are known only at the end.
@@ -273,7 +274,7 @@ impl Writer {
             lexical::write_base64(&mut self.out, &content.bytes);
             return self.close(prefix, name);
         }
-        // Octets that are no XML text are written as binaryContent; a raw text/plain body may contain anything.
+        // Bytes that are not valid XML text are written as binaryContent; a raw text/plain body may contain anything.
         let text = match content.form {
             ContentForm::Text => {
                 std::str::from_utf8(&content.bytes).ok().filter(|text| lexical::is_xml_text(text))
@@ -355,8 +356,7 @@ impl Writer {
         self.close("", qualified);
     }
 
-    /// Writes attributes. Each one in a namespace (`{namespace}name`) gets a prefix of its own, declared on its
-    /// element.
+    /// Writes attributes. Each namespaced attribute (`{namespace}name`) gets its own prefix, declared on its element.
     fn foreign_attributes(&mut self, element: &Element) {
         for (number, (name, value)) in element.attributes.iter().enumerate() {
             let (namespace, local) =
@@ -399,14 +399,13 @@ fn xml_name(name: &str) -> std::borrow::Cow<'_, str> {
     format!("_{}", name.chars().map(lawful).collect::<String>()).into()
 }
 
-/// Writes character data or an attribute's value. Line ends other than `\n` in text, and all white space except blanks
-/// in attributes, are written as references, since a reader would normalise them. Characters that XML lacks become
-/// U+FFFD.
+/// Escapes character data or an attribute value. CR in text, and all whitespace except spaces in attributes, are
+/// written as character references, because a parser would normalize them. Characters that XML forbids become U+FFFD.
 fn escape(out: &mut String, text: &str, attribute: bool) {
     let mut rest = text;
     while let Some(at) = lexical::find_octet(rest, |b| is_special(b, attribute)) {
         out.push_str(&rest[..at]);
-        // A special octet is ASCII or the first one of U+Fxxx, so it is the start of a character.
+        // A special byte is ASCII or the lead byte of U+Fxxx, so `at` is a character boundary.
         let mut after = rest[at..].chars();
         match after.next().unwrap_or_default() {
             '<' => out.push_str("&lt;"),

@@ -1,5 +1,5 @@
-//! Reads tokens with quick-xml: well-formed, with resolved namespaces and within the limits. Hostile input is refused
-//! here.
+//! Tokenizes XML with quick-xml, checking well-formedness and limits and resolving namespaces. Malicious input is
+//! rejected here.
 
 use crate::{
     Limits,
@@ -14,7 +14,7 @@ use quick_xml::{
 };
 use std::{borrow::Cow, sync::Arc};
 
-/// Limit of namespace declarations in scope, which every look-up searches.
+/// Maximum number of namespace declarations in scope. Every prefix lookup scans them.
 const DECLARATIONS_MAX: usize = 64;
 
 /// A namespace; the known ones have their own variants.
@@ -53,7 +53,7 @@ impl Space {
 pub(super) struct Tag<'a> {
     start: BytesStart<'a>,
     pub(super) space: Space,
-    /// True if it has attributes other than namespace declarations.
+    /// True if the tag has attributes other than namespace declarations.
     has_others: bool,
 }
 
@@ -117,9 +117,9 @@ impl<'a> Reader<'a> {
                 }
                 Event::Comment(_) => {}
                 Event::Decl(declaration) if first => self.declaration(&declaration)?,
-                Event::Decl(_) => return Err(self.ill_formed("an XML declaration inside the document")),
-                Event::PI(_) => return Err(self.ill_formed("processing instructions are not accepted")),
-                Event::DocType(_) => return Err(self.ill_formed("DOCTYPE is not accepted")),
+                Event::Decl(_) => return Err(self.ill_formed("the XML declaration must be at the start of the document")),
+                Event::PI(_) => return Err(self.ill_formed("processing instructions are not allowed")),
+                Event::DocType(_) => return Err(self.ill_formed("DOCTYPE is not allowed")),
                 Event::Eof if self.open.is_empty() => return Ok(Token::Eof),
                 Event::Eof => return Err(self.ill_formed("the document ends inside an element")),
                 // Never occurs: expand_empty_elements turns it into Start and End.
@@ -128,7 +128,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Visits the attributes of a tag, except for namespace declarations. Values are normalised, and references
+    /// Visits the attributes of a tag, except for namespace declarations. Values are normalized and references are
     /// resolved.
     pub(super) fn attributes<'t>(
         &self,
@@ -170,7 +170,8 @@ impl<'a> Reader<'a> {
         Ok(Tag { start, space, has_others })
     }
 
-    /// Adds the namespace declarations of a tag to the scope, and counts its attributes. Returns true if it has others.
+    /// Adds a tag's namespace declarations to the scope and checks its attribute count. Returns true if the tag has
+    /// other attributes.
     fn declare(&mut self, start: &BytesStart<'_>) -> Result<bool, Refusal> {
         let mut has_others = false;
         if is_blank(start.attributes_raw()) {
@@ -218,18 +219,18 @@ impl<'a> Reader<'a> {
 
     fn attribute_value<'t>(&self, attribute: &Attribute<'t>) -> Result<Cow<'t, str>, Refusal> {
         if attribute.value.contains('<') {
-            return Err(self.ill_formed("'<' in an attribute's value"));
+            return Err(self.ill_formed("unescaped '<' in an attribute value"));
         }
         let value = attribute.normalized_value(XmlVersion::Implicit1_0).map_err(|e| self.ill_formed(e))?;
         if !is_xml_text(&value) {
-            return Err(self.ill_formed("a character that XML does not allow"));
+            return Err(self.ill_formed("found a character that XML does not allow"));
         }
         Ok(value)
     }
 
     fn text(&self, text: Cow<'a, str>) -> Result<Token<'a>, Refusal> {
         if !is_xml_text(&text) {
-            return Err(self.ill_formed("a character that XML does not allow"));
+            return Err(self.ill_formed("found a character that XML does not allow"));
         }
         if self.open.is_empty() && !is_blank(&text) {
             return Err(self.ill_formed("text outside of the root element"));
@@ -247,7 +248,7 @@ impl<'a> Reader<'a> {
             "gt" => ">",
             "quot" => "\"",
             "apos" => "'",
-            other => return Err(self.ill_formed(format_args!("entity '{other}' is not accepted"))),
+            other => return Err(self.ill_formed(format_args!("entity '{other}' is not allowed; only the five predefined entities are supported"))),
         };
         Ok(text.into())
     }
@@ -255,18 +256,18 @@ impl<'a> Reader<'a> {
     fn declaration(&self, declaration: &BytesDecl<'_>) -> Result<(), Refusal> {
         let version = declaration.version().map_err(|e| self.ill_formed(e))?;
         if version != "1.0" {
-            return Err(self.ill_formed(format_args!("XML version {version}: only 1.0 is accepted")));
+            return Err(self.ill_formed(format_args!("unsupported XML version {version}; only 1.0 is supported")));
         }
         if let Some(encoding) = declaration.encoding() {
             let encoding = encoding.map_err(|e| self.ill_formed(e))?;
             if !is_utf8(&encoding) {
-                return Err(self.ill_formed(format_args!("encoding {encoding}: only UTF-8 is accepted")));
+                return Err(self.ill_formed(format_args!("unsupported encoding {encoding}; only UTF-8 is supported")));
             }
         }
         Ok(())
     }
 
-    /// Returns the refusal of a body that is no acceptable XML.
+    /// Creates the error for a body that is not acceptable XML.
     pub(super) fn ill_formed(&self, why: impl std::fmt::Display) -> Refusal {
         let at = self.inner.buffer_position();
         Refusal::new(StatusCode::BadRequest, format!("not well-formed XML at byte {at}: {why}"))

@@ -1,4 +1,4 @@
-//! V1.1.1 documents are valid by that edition's schemas, and can be read back, except for the additions of V2.1.1.
+//! V1.1.1 documents are valid against that edition's schemas and round-trip, except for the additions of V2.1.1.
 
 use crate::sample::{self, Extent};
 use banyan_codec::{Edition, Expect, Format, Limits, Style, decode, encode_body};
@@ -21,7 +21,7 @@ fn types() -> impl Iterator<Item = ResourceType> {
 
 /// False for attributes that V1 declares differently, so that no value of V2.1.1 can be converted.
 fn is_convertible(field: &FieldDef) -> bool {
-    // V1 has a whole parameters resource there, V2 pairs of name and value.
+    // V1 uses a complete parameters resource here, whereas V2 uses name-value pairs.
     !matches!(field.name, "areaNwkTypeInfo" | "areaNwkTypeInfoOfDevice")
 }
 
@@ -34,7 +34,7 @@ fn sampled(resource_type: ResourceType, extent: Extent) -> Representation {
 }
 
 #[test]
-fn full_and_minimal_xml_of_every_v1_type_is_valid_by_the_v1_schemas() {
+fn full_and_minimal_xml_of_every_v1_type_is_valid_against_the_v1_schemas() {
     let mut documents = Vec::new();
     for (extent, suffix) in [(Extent::Full, "full"), (Extent::Minimal, "minimal")] {
         // The checker's wrapper for management objects works with V2.1.1 only, whose schemas lack their root elements.
@@ -46,7 +46,7 @@ fn full_and_minimal_xml_of_every_v1_type_is_valid_by_the_v1_schemas() {
             documents.push((format!("{}-{suffix}", t.name()), document));
         }
         for message in sample::messages().filter(|m| m.fields.iter().any(|f| f.v1.is_some())) {
-            // V1 has elements of other names and types for their keys, which are not the codec's concern.
+            // V1 uses different element names and types for their keys, which the codec does not convert.
             if message.root_element.ends_with("ParamSet") {
                 continue;
             }
@@ -59,7 +59,7 @@ fn full_and_minimal_xml_of_every_v1_type_is_valid_by_the_v1_schemas() {
 }
 
 #[test]
-fn what_v1_has_comes_back_in_both_formats() {
+fn v1_attributes_round_trip_in_both_formats() {
     for t in types() {
         let whole = sampled(t, Extent::Full);
         for style in [V1_XML, V1_JSON] {
@@ -95,7 +95,7 @@ fn check(attribute: &'static str, of: ResourceType, value: Value, xml: &str, jso
 }
 
 #[test]
-fn v1_spells_values_its_own_way() {
+fn v1_output_uses_v1_spellings() {
     let text = |text: &str| Value::Text(text.to_owned());
     check(
         "mgmtProtocolType",

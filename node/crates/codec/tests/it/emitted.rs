@@ -11,8 +11,8 @@ use banyan_model::{
 };
 use banyan_testkit::schema;
 
-/// Returns everything that this request may contain, except for two things that no document can have: exclusive
-/// alternatives together, and a value for a pattern that matches none (node/crates/model/tables/README.md, doubt 6).
+/// Returns every attribute that this request permits, except where no valid document could contain it: mutually
+/// exclusive alternatives, and a value whose pattern matches nothing (node/crates/model/tables/README.md, doubt 6).
 fn full(of: ResourceType, mode: fn(&AttributeDef) -> Mode) -> Representation {
     let mut full = minimal(of, mode);
     for attribute in of.def().attributes.iter().filter(|attribute| mode(attribute) == Mode::Optional) {
@@ -33,10 +33,10 @@ fn full(of: ResourceType, mode: fn(&AttributeDef) -> Mode) -> Representation {
 }
 
 #[test]
-fn what_is_shown_of_every_type_keeps_the_schema() {
+fn the_representation_of_every_type_is_schema_valid() {
     let mut shown = Vec::new();
     for of in TYPES.iter().map(|def| def.resource_type) {
-        // These have no representation of their own, or are answered by the whole cluster.
+        // These types have no representation of their own, or their response is assembled from the whole cluster.
         if of.def().category == Category::Virtual || of == ResourceType::Discovery {
             continue;
         }
@@ -51,7 +51,7 @@ fn what_is_shown_of_every_type_keeps_the_schema() {
         }
         let made = of.id_attribute().is_some_and(|id| id.create != Mode::NotApplicable);
         if made && world.admitted(Method::Delete, &at).is_ok() {
-            let holder = at.parent().expect("what can be deleted stands in something");
+            let holder = at.parent().expect("a deletable resource has a parent");
             world.send(Method::Delete, &at, Body::None);
             let everything = full(of, |attribute| attribute.create);
             let whole = world.create(&holder, everything).map_err(|refused| refused.info.clone());
@@ -80,7 +80,7 @@ fn what_is_shown_of_every_type_keeps_the_schema() {
 }
 
 #[test]
-fn a_response_notify_keeps_the_schema() {
+fn a_response_notify_is_schema_valid() {
     let created = ResponseNotify {
         status: StatusCode::Created,
         body: None,

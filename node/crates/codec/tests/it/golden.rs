@@ -1,7 +1,7 @@
-//! Written documents, byte for byte, for all served types and every message body.
+//! Golden files with the exact encoding of all served types and every message body.
 //!
-//! After an intended change of the wire format run `BANYAN_GOLDEN=rewrite cargo test -p banyan-codec --test it golden`,
-//! and read the difference before committing it.
+//! After an intended change to the wire format, run `BANYAN_GOLDEN=rewrite cargo test -p banyan-codec --test it golden`
+//! and review the diff before committing it.
 
 use crate::sample::{self, Extent};
 use banyan_codec::{Expect, Format, Limits, decode, encode_body};
@@ -56,10 +56,10 @@ fn golden_files_are_written_and_read_byte_for_byte() {
         for (format, extension) in [(Format::Xml, "xml"), (Format::Json, "json")] {
             let file = folder().join(format!("{name}.{extension}"));
             let mut written = encode_body(format, &body).expect("a document").to_vec();
-            // Text files end with a line end; documents on the wire do not.
+            // Text files end with a newline; documents on the wire do not.
             written.push(b'\n');
             if rewrite {
-                fs::write(&file, &written).expect("the golden folder is writable");
+                fs::write(&file, &written).expect("the golden directory is writable");
             }
             let golden = fs::read(&file).unwrap_or_else(|e| panic!("{}: {e}", file.display()));
             assert_eq!(
@@ -74,11 +74,11 @@ fn golden_files_are_written_and_read_byte_for_byte() {
     }
     let files: BTreeSet<_> =
         fs::read_dir(folder()).expect("readable").map(|f| f.expect("readable").file_name()).collect();
-    assert_eq!(files, expected_files, "the folder holds exactly the golden files");
+    assert_eq!(files, expected_files, "the directory must contain exactly the golden files");
 }
 
 #[test]
-fn golden_xml_is_valid_by_the_schemas() {
+fn golden_xml_is_valid_against_the_schemas() {
     let files = fs::read_dir(folder()).expect("readable").map(|f| f.expect("readable").path());
     let mut documents: Vec<(String, Vec<u8>)> = files
         .filter(|path| path.extension().is_some_and(|e| e == "xml"))
@@ -97,7 +97,7 @@ fn golden_xml_is_valid_by_the_schemas() {
 }
 
 #[test]
-fn full_and_minimal_xml_of_every_type_is_valid_by_the_schemas() {
+fn full_and_minimal_xml_of_every_type_is_valid_against_the_schemas() {
     let mut documents = Vec::new();
     for (extent, suffix) in [(Extent::Full, "full"), (Extent::Minimal, "minimal")] {
         for t in sample::types() {

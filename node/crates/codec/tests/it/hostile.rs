@@ -1,4 +1,4 @@
-//! Malicious input is refused quickly and never causes a panic.
+//! Malicious input is rejected quickly and never causes a panic.
 
 use crate::sample::{self, Extent};
 use banyan_codec::{Expect, Format, Limits, decode, encode_body};
@@ -13,8 +13,8 @@ fn refused(format: Format, bytes: &[u8], word: &str) {
     let body = decode(format, bytes, &limits, Expect::Any);
     let Body::Malformed(refusal) = body else { panic!("read as {body:?}") };
     assert_eq!(refusal.status, StatusCode::BadRequest, "{}", refusal.info);
-    assert!(refusal.info.contains(word), "{} does not say {word}", refusal.info);
-    assert!(refusal.info.len() < 600, "{} octets come back", refusal.info.len());
+    assert!(refusal.info.contains(word), "{} does not contain {word}", refusal.info);
+    assert!(refusal.info.len() < 600, "the error message has {} bytes", refusal.info.len());
     // Generous for a busy machine and a debug build; a quadratic reader would take minutes.
     assert!(started.elapsed() < Duration::from_secs(20), "{:?}", started.elapsed());
 }
@@ -28,7 +28,7 @@ fn json(text: impl AsRef<[u8]>, word: &str) {
 }
 
 #[test]
-fn document_types_and_entities_are_refused() {
+fn document_types_and_entities_are_rejected() {
     xml(
         "<!DOCTYPE lolz [<!ENTITY a 'aaaa'><!ENTITY b '&a;&a;&a;&a;&a;&a;&a;&a;'>]><container><searchStrings>\
          <searchString>&b;</searchString></searchStrings></container>",
@@ -54,7 +54,7 @@ fn document_types_and_entities_are_refused() {
 }
 
 #[test]
-fn size_depth_and_number_are_bounded() {
+fn size_depth_and_element_count_are_bounded() {
     let big = vec![b' '; Limits::default().bytes_max + 1];
     for format in [Format::Xml, Format::Json] {
         let Body::Malformed(refusal) = decode(format, &big, &Limits::default(), Expect::Any) else {
@@ -92,7 +92,7 @@ fn size_depth_and_number_are_bounded() {
 }
 
 #[test]
-fn many_repeated_things_are_read_in_linear_time() {
+fn many_repeated_elements_are_parsed_in_linear_time() {
     let permission = "<permission><permissionFlags/><permissionHolders/></permission>".repeat(20_000);
     let text = format!("<accessRight><permissions>{permission}</permissions></accessRight>");
     let started = Instant::now();
@@ -101,11 +101,11 @@ fn many_repeated_things_are_read_in_linear_time() {
     assert!(started.elapsed() < Duration::from_secs(20), "{:?}", started.elapsed());
 
     let members: String = (0..60_000).map(|n| format!("\"m{n}\":0,")).collect();
-    json(format!("{{\"container\":{{{members}\"m7\":0}}}}"), "m7: stands more than once");
+    json(format!("{{\"container\":{{{members}\"m7\":0}}}}"), "m7: appears more than once");
 }
 
 #[test]
-fn broken_documents_are_refused() {
+fn malformed_documents_are_rejected() {
     for text in [
         " ",
         "container",
@@ -147,16 +147,16 @@ fn broken_documents_are_refused() {
         "\"",
         "{'a':1}",
     ] {
-        json(text, "not acceptable JSON");
+        json(text, "invalid JSON");
     }
-    xml(b"<container id='\xC3\x28'/>", "not UTF-8");
-    xml(b"\xFF\xFE<\0c\0/\0>\0", "not UTF-8");
-    json(b"{\"container\":{\"id\":\"\xFF\"}}", "not UTF-8");
+    xml(b"<container id='\xC3\x28'/>", "not valid UTF-8");
+    xml(b"\xFF\xFE<\0c\0/\0>\0", "not valid UTF-8");
+    json(b"{\"container\":{\"id\":\"\xFF\"}}", "not valid UTF-8");
     xml("<?xml version='1.0' encoding='UTF-16'?><container/>", "only UTF-8");
 }
 
 #[test]
-fn a_long_or_strange_name_does_not_come_back_whole() {
+fn names_in_error_messages_are_truncated_and_sanitized() {
     xml(format!("<{}/>", "n".repeat(100_000)), "...");
     json(format!("{{\"{}\":1}}", "é".repeat(100_000)), "...");
     let Body::Malformed(refusal) = decode(Format::Json, b"{\"a\\r\\nb\":1}", &Limits::default(), Expect::Any)
@@ -167,7 +167,7 @@ fn a_long_or_strange_name_does_not_come_back_whole() {
 }
 
 #[test]
-fn every_truncation_is_refused() {
+fn every_truncation_is_rejected() {
     for format in [Format::Xml, Format::Json] {
         let body = Body::Representation(sample::representation(ResourceType::Subscription, Extent::Full));
         let document = encode_body(format, &body).expect("a document");
@@ -181,9 +181,9 @@ fn every_truncation_is_refused() {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 500, ..ProptestConfig::default() })]
 
-    /// A modified document is accepted or refused; it never causes a panic.
+    /// A mutated document is accepted or rejected; it never causes a panic.
     #[test]
-    fn no_change_of_a_document_makes_the_reader_panic(
+    fn a_mutated_document_never_makes_the_parser_panic(
         kind in 0..71_usize,
         changes in proptest::collection::vec((any::<prop::sample::Index>(), any::<u8>(), 0..3_u8), 1..6),
         is_xml in any::<bool>(),
@@ -201,7 +201,7 @@ proptest! {
             }
         }
         let read = decode(format, &document, &Limits::default(), Expect::Any);
-        // Everything that was read can be written again.
+        // Anything that decodes must round-trip.
         if let Body::Representation(_) = &read {
             let again = encode_body(format, &read).expect("a document");
             prop_assert_eq!(decode(format, &again, &Limits::default(), Expect::Any), read);
@@ -209,7 +209,7 @@ proptest! {
     }
 
     #[test]
-    fn no_octets_make_the_reader_panic(bytes in proptest::collection::vec(any::<u8>(), 1..200)) {
+    fn arbitrary_bytes_never_make_the_parser_panic(bytes in proptest::collection::vec(any::<u8>(), 1..200)) {
         for format in [Format::Xml, Format::Json] {
             let _ = decode(format, &bytes, &Limits::default(), Expect::Any);
         }

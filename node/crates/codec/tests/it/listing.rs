@@ -1,4 +1,4 @@
-//! Documents whose lists are written piece by piece.
+//! Tests for streaming documents with lists.
 
 use banyan_codec::{Edition, Format, OpenDocument, Style, encode_body};
 use banyan_model::{
@@ -30,7 +30,7 @@ fn with_lists(of: ResourceType, entries: impl Fn(&str) -> Vec<NamedReference>) -
     whole
 }
 
-/// Writes a document piece by piece, from a body without entries or with those of the first page.
+/// Streams a document, starting from a body that has either no entries or the first page.
 fn piecewise(style: Style, begun: &Body, pages: &[(&str, Vec<NamedReference>)]) -> String {
     let (mut document, first) = OpenDocument::begin(style, begun).expect("a collection with lists");
     let mut text = first.to_vec();
@@ -42,7 +42,7 @@ fn piecewise(style: Style, begun: &Body, pages: &[(&str, Vec<NamedReference>)]) 
 }
 
 #[test]
-fn a_collection_of_any_type_is_the_same_whether_written_whole_or_in_pieces() {
+fn a_collection_of_any_type_is_the_same_whether_streamed_or_not() {
     for def in TYPES {
         let of = def.resource_type;
         let lists: Vec<&str> = with_lists(of, |_| Vec::new())
@@ -75,7 +75,7 @@ fn a_collection_of_any_type_is_the_same_whether_written_whole_or_in_pieces() {
 }
 
 #[test]
-fn one_list_alone_is_written_in_pieces_too() {
+fn a_single_list_can_be_streamed() {
     let list = "applicationCollection";
     let of = |names: &[&str]| names.iter().copied().map(reference).collect::<Vec<_>>();
     let body = |names: &[&str]| Body::Attribute { name: list.into(), value: Value::References(of(names)) };
@@ -88,12 +88,12 @@ fn one_list_alone_is_written_in_pieces_too() {
 }
 
 #[test]
-fn a_list_that_has_ended_takes_nothing_more_and_what_has_no_lists_is_not_begun() {
+fn a_closed_list_rejects_entries_and_a_body_without_lists_is_not_streamed() {
     let body = Body::Representation(with_lists(ResourceType::Applications, |_| Vec::new()));
     let (mut document, _) = OpenDocument::begin(Format::Xml, &body).unwrap();
     assert!(document.entries("applicationAnncCollection", &[reference("x")]).is_some());
     assert!(document.entries("applicationCollection", &[reference("y")]).is_none());
-    // Before its end, the document is incomplete.
+    // Only the final chunk closes the root element.
     assert!(document.end().ends_with(b"</m2m:applications>"));
     let none = Body::Representation(Representation::new(ResourceType::Container));
     assert!(OpenDocument::begin(Format::Json, &none).is_none());

@@ -1,8 +1,8 @@
-//! docs/openapi.json: the HTTP interface as OpenAPI 3.1, generated from the tables and compared with the file. An edge
-//! serves the part for applications.
+//! Generates docs/openapi.json, the OpenAPI 3.1 description of the HTTP API, from the tables and compares it with the
+//! committed file. An edge serves the subset for applications.
 //!
-//! The tree is infinite (a container may have subcontainers, parameters may have parameters), so a path passes each
-//! type once. Management objects and parameters represent all types that specialise them.
+//! The tree is infinite (containers may have subcontainers, and parameters may have parameters), so each path expands a
+//! type only once. Management objects and parameters represent all types that specialize them.
 
 mod applications;
 mod onem2m;
@@ -17,7 +17,7 @@ use banyan_model::{Body, ResourceType};
 use serde_json::{Value as Json, json};
 use std::{collections::BTreeSet, fs, path::PathBuf};
 
-/// The whole description, the part that an edge serves, and that of oneM2M.
+/// The full description, the subset that an edge serves, and the oneM2M description.
 const FILES: [&str; 3] =
     ["docs/openapi.json", "node/crates/edge-core/src/web/openapi.json", "docs/onem2m.json"];
 
@@ -28,16 +28,16 @@ fn description() -> Json {
             "title": "Banyan, an ETSI M2M Service Capability Layer",
             "version": env!("CARGO_PKG_VERSION"),
             "license": {"name": "see LICENSE", "url": "https://spdx.org/licenses/"},
-            "description": "The resource tree of ETSI TS 102 690 over HTTP (TS 102 921 annex C). Bodies are XML by \
-                the schemas of V2.1.1 or the JSON described here; a contentInstance may be sent and read as its bare \
-                content in any media type. Generated from the tables of the model; what a method answers besides \
-                success stands once in each operation.",
+            "description": "The ETSI TS 102 690 resource tree over HTTP (TS 102 921 annex C). Bodies are either XML \
+                that conforms to the V2.1.1 schemas or the JSON described here. A contentInstance can also be written \
+                and read as raw content of any media type. This document is generated from the model tables. All \
+                operations share the same error responses.",
         },
         "servers": [{
             "url": "http://{authority}{sclBase}",
             "variables": {
                 "authority": {"default": "localhost:8080"},
-                "sclBase": {"default": "/m2m", "description": "The path of sclBase, set when the cluster is founded."},
+                "sclBase": {"default": "/m2m", "description": "The path of sclBase, set when the cluster is initialized."},
             },
         }],
         "security": [{"from": []}, {"basic": []}, {"bearer": []}],
@@ -45,7 +45,7 @@ fn description() -> Json {
         "components": {
             "securitySchemes": {
                 "from": {"type": "apiKey", "in": "header", "name": "From",
-                    "description": "The requestingEntity (C.2.3). Believed alone only by an open edge."},
+                    "description": "Identifies the requestingEntity (C.2.3). Only an edge in open mode accepts this header without credentials."},
                 "basic": {"type": "http", "scheme": "basic"},
                 "bearer": {"type": "http", "scheme": "bearer"},
             },
@@ -57,7 +57,7 @@ fn description() -> Json {
 }
 
 #[test]
-fn the_description_is_the_one_of_the_tables() {
+fn the_openapi_files_match_the_tables() {
     let whole = description();
     for (name, description) in
         FILES.into_iter().zip([&whole, &applications::part(&whole), &onem2m::description()])
@@ -65,14 +65,14 @@ fn the_description_is_the_one_of_the_tables() {
         let file = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../..").join(name);
         let written = text(description);
         if std::env::var("BANYAN_GOLDEN").is_ok_and(|value| value == "rewrite") {
-            fs::write(&file, &written).expect("the folder is writable");
+            fs::write(&file, &written).expect("the directory is writable");
         }
         let golden = fs::read_to_string(&file).unwrap_or_else(|error| panic!("{name}: {error}"));
-        assert!(written == golden, "{name} is not what the tables say: BANYAN_GOLDEN=rewrite writes it anew");
+        assert!(written == golden, "{name} is out of date; regenerate it with BANYAN_GOLDEN=rewrite");
     }
 }
 
-/// Returns JSON with one line for each item that matters to readers and diffs: three levels deep, the rest on one line.
+/// Formats JSON for readable diffs: the top three levels are expanded, and anything deeper stays on one line.
 fn text(whole: &Json) -> String {
     fn write(out: &mut String, value: &Json, depth: usize) {
         let Json::Object(members) = value else { return out.push_str(&value.to_string()) };
@@ -98,7 +98,7 @@ fn text(whole: &Json) -> String {
 }
 
 #[test]
-fn every_reference_leads_somewhere_and_every_operation_is_named_once() {
+fn every_reference_resolves_and_operation_ids_are_unique() {
     let whole = description();
     check_references(&whole, 1_000);
     check_references(&applications::part(&whole), 100);
@@ -114,20 +114,20 @@ fn check_references(whole: &Json, least: usize) {
     });
     assert!(references.len() > least && operations.len() > 50, "{} {}", references.len(), operations.len());
     for to in references {
-        let pointer = to.strip_prefix('#').unwrap_or_else(|| panic!("{to} is not here"));
+        let pointer = to.strip_prefix('#').unwrap_or_else(|| panic!("{to} is not a local reference"));
         assert!(whole.pointer(pointer).is_some(), "{to}");
     }
     let distinct: BTreeSet<&String> = operations.iter().collect();
-    assert_eq!(distinct.len(), operations.len(), "an operationId stands twice");
+    assert_eq!(distinct.len(), operations.len(), "duplicate operationId");
     for (path, item) in whole["paths"].as_object().expect("paths") {
         let declared = item["parameters"].as_array().map_or(0, Vec::len);
         assert_eq!(path.matches('{').count(), declared, "{path}");
     }
 }
 
-/// The JSON that this SCL writes is valid by the schemas that it publishes: for every type, with every attribute.
+/// The JSON that this SCL emits is valid against its published schemas, for every type and attribute.
 #[test]
-fn what_is_written_keeps_the_published_schemas() {
+fn emitted_json_is_valid_against_the_published_schemas() {
     let description = description();
     for resource_type in sample::types() {
         let name = resource_type.name();
@@ -146,7 +146,7 @@ fn what_is_written_keeps_the_published_schemas() {
         assert_eq!(
             validity::check(&description, schema, &document).is_ok(),
             open,
-            "{name} takes what it does not have"
+            "{name} must accept unknown attributes only if it has a wildcard"
         );
     }
 }

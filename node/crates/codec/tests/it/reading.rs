@@ -1,10 +1,10 @@
-//! Input that is accepted beyond the schema, and the texts of refusals.
+//! Tests for lenient parsing and for the text of error messages.
 
 use banyan_codec::{Expect, Format, Limits, decode, decode_content, encode_body};
 use banyan_model::{Body, ResourceType, StatusCode};
 use bytes::Bytes;
 
-/// Returns a body in its written form, without declaration and root namespaces, or the refusal.
+/// Returns the re-encoded body without its XML declaration and root namespaces, or the error message.
 fn outcome(format: Format, text: &str, expect: Expect) -> String {
     match decode(format, text.as_bytes(), &Limits::default(), expect) {
         Body::Malformed(refusal) => {
@@ -60,7 +60,7 @@ fn any_prefix_default_namespace_or_none_reads_the_same() {
 }
 
 #[test]
-fn xsi_hints_are_taken_or_ignored() {
+fn xsi_hints_are_used_or_ignored() {
     xml(
         "<m2m:container xmlns:m2m=$M xmlns:xsi=$I xsi:schemaLocation='http://uri.etsi.org/m2m container.xsd' xsi:type='m2m:Container'/>",
         "<m2m:container/>",
@@ -71,13 +71,13 @@ fn xsi_hints_are_taken_or_ignored() {
     );
     xml(
         "<m2m:mgmtObj xmlns:m2m=$M xmlns:i=$I i:type='m2m:Nothing'/>",
-        "refused: mgmtObj: xsi:type Nothing is not known here",
+        "refused: mgmtObj: unknown xsi:type Nothing",
     );
-    xml("<m2m:container xmlns:m2m=$M xmlns:i=$I i:nil='true'/>", "refused: xsi:nil: is not accepted");
+    xml("<m2m:container xmlns:m2m=$M xmlns:i=$I i:nil='true'/>", "refused: xsi:nil: is not supported");
 }
 
 #[test]
-fn a_filter_keeps_the_type_it_was_given_or_gets_the_one_it_needs() {
+fn a_filter_type_is_explicit_or_inferred_from_its_fields() {
     let base =
         "<m2m:subscription><m2m:filterCriteria><attributeAccessor/></m2m:filterCriteria></m2m:subscription>";
     let derived = "<m2m:subscription><m2m:filterCriteria xsi:type=\"m2m:ContentInstancesFilterCriteriaType\"><attributeAccessor/></m2m:filterCriteria></m2m:subscription>";
@@ -94,9 +94,9 @@ fn a_filter_keeps_the_type_it_was_given_or_gets_the_one_it_needs() {
         ),
         (
             "<filterCriteria><creator>/m2m/applications/a</creator></filterCriteria>",
-            "refused: creator: a criterion of V1.1.1 that is not supported",
+            "refused: creator: this V1.1.1 filter criterion is not supported",
         ),
-        ("<filterCriteria i:type='m2m:Other'/>", "refused: filterCriteria: xsi:type Other is not known here"),
+        ("<filterCriteria i:type='m2m:Other'/>", "refused: filterCriteria: unknown xsi:type Other"),
     ] {
         xml(&format!("<m2m:subscription xmlns:m2m=$M xmlns:i=$I>{text}</m2m:subscription>"), expected);
     }
@@ -148,12 +148,12 @@ fn v1_forms_are_read_and_v2_is_written() {
     );
     json(
         r#"{"contentInstance":{"content":{"textContent":"hello","$t":"AAAA"}}}"#,
-        "refused: $t: says something else than the content beside it",
+        "refused: $t: does not match binaryContent or textContent",
     );
 }
 
 #[test]
-fn one_attribute_alone_is_read_for_partial_addressing() {
+fn a_single_attribute_is_parsed_for_partial_addressing() {
     xml(
         "<m2m:expirationTime xmlns:m2m=$M>2013-06-02T00:00:00Z</m2m:expirationTime>",
         "<m2m:expirationTime>2013-06-02T00:00:00Z</m2m:expirationTime>",
@@ -164,21 +164,21 @@ fn one_attribute_alone_is_read_for_partial_addressing() {
     );
     xml("<latest id='c1'>/m2m/c1</latest>", "<m2m:latest id=\"c1\">/m2m/c1</m2m:latest>");
     json(r#"{"searchStrings":{"searchString":"a"}}"#, r#"{"searchStrings":{"searchString":["a"]}}"#);
-    // Documents never have them as elements, but partial addressing returns them alone.
+    // Ids are XML attributes within a resource, but partial addressing returns them as elements.
     xml("<appId>a1</appId>", "<m2m:appId>a1</m2m:appId>");
     json(r#"{"sclId":"s1"}"#, r#"{"sclId":"s1"}"#);
     json(r#"{"id":"c1"}"#, r#"{"id":"c1"}"#);
     json(
         r#"{"expirationTime":"tomorrow"}"#,
-        "refused: expirationTime: not an xs:dateTime, such as 2026-12-23T12:00:00Z",
+        "refused: expirationTime: not a valid xs:dateTime; expected a time such as 2026-12-23T12:00:00Z",
     );
 }
 
 #[test]
-fn xml_refusals_name_the_element_and_say_what_was_expected() {
+fn xml_errors_name_the_element_and_the_expected_value() {
     for (text, expected) in [
-        ("<nothing/>", "nothing: no resource, attribute or message of this name"),
-        ("<membersContent/>", "membersContent: no resource, attribute or message of this name"),
+        ("<nothing/>", "nothing: unknown resource type, attribute or message"),
+        ("<membersContent/>", "membersContent: unknown resource type, attribute or message"),
         (
             "<container xmlns='urn:other'/>",
             "{urn:other}container: not in the namespace http://uri.etsi.org/m2m",
@@ -187,15 +187,15 @@ fn xml_refusals_name_the_element_and_say_what_was_expected() {
         ("<container xmlns:v='urn:v'><v:colour/></container>", "{urn:v}colour: unknown element in container"),
         ("<container colour='red'/>", "colour: unknown attribute of container"),
         ("<container xmlns:v='urn:v' v:id='A'/>", "id: unknown attribute of container"),
-        ("<container xmlns:m='http://uri.etsi.org/m2m' id='A' m:id='A'/>", "id: stands more than once"),
+        ("<container xmlns:m='http://uri.etsi.org/m2m' id='A' m:id='A'/>", "id: appears more than once"),
         (
             "<container><maxByteSize>1</maxByteSize><maxByteSize>2</maxByteSize></container>",
-            "maxByteSize: stands more than once in container",
+            "maxByteSize: appears more than once in container",
         ),
-        ("<container>text</container>", "container: text where only elements are allowed"),
+        ("<container>text</container>", "container: must contain only elements, not text"),
         (
             "<container><searchStrings>a</searchStrings></container>",
-            "searchStrings: text where only elements are allowed",
+            "searchStrings: must contain only elements, not text",
         ),
         (
             "<container><searchStrings><string/></searchStrings></container>",
@@ -206,38 +206,38 @@ fn xml_refusals_name_the_element_and_say_what_was_expected() {
             "a: unknown attribute of searchString",
         ),
         ("<container><maxByteSize><b/></maxByteSize></container>", "b: unknown element in maxByteSize"),
-        ("<container><maxByteSize>many</maxByteSize></container>", "maxByteSize: not an integer"),
+        ("<container><maxByteSize>many</maxByteSize></container>", "maxByteSize: not a valid integer"),
         (
             "<container><expirationTime>soon</expirationTime></container>",
-            "expirationTime: not an xs:dateTime, such as 2026-12-23T12:00:00Z",
+            "expirationTime: not a valid xs:dateTime; expected a time such as 2026-12-23T12:00:00Z",
         ),
-        ("<container><maxInstanceAge>P</maxInstanceAge></container>", "maxInstanceAge: not an xs:duration"),
-        ("<container id='a b'/>", "id: not an xs:NMTOKEN (letters, digits, '.', '-', '_', ':')"),
-        ("<scl sclId='a%'/>", "sclId: not an xs:anyURI"),
-        ("<application appId='7:30'/>", "appId: not an xs:anyURI"),
-        ("<group><members><reference>a[1]</reference></members></group>", "reference: not an xs:anyURI"),
-        ("<scl><sclType>XSCL</sclType></scl>", "sclType: not one of NSCL, GSCL, DSCL"),
+        ("<container><maxInstanceAge>P</maxInstanceAge></container>", "maxInstanceAge: not a valid xs:duration; expected a duration such as PT1H"),
+        ("<container id='a b'/>", "id: not a valid xs:NMTOKEN; use only letters, digits, '.', '-', '_' and ':'"),
+        ("<scl sclId='a%'/>", "sclId: not a valid xs:anyURI"),
+        ("<application appId='7:30'/>", "appId: not a valid xs:anyURI"),
+        ("<group><members><reference>a[1]</reference></members></group>", "reference: not a valid xs:anyURI"),
+        ("<scl><sclType>XSCL</sclType></scl>", "sclType: must be one of NSCL, GSCL, DSCL"),
         (
             "<container><announceTo><activated>yes</activated><sclList/></announceTo></container>",
-            "activated: not an xs:boolean (true, false, 1, 0)",
+            "activated: not a valid xs:boolean; expected true, false, 1 or 0",
         ),
         (
             "<subscription><minimalTimeBetweenNotifications>1</minimalTimeBetweenNotifications><delayTolerance>2013-06-02T00:00:00Z</delayTolerance></subscription>",
-            "delayTolerance: excludes minimalTimeBetweenNotifications in subscription",
+            "delayTolerance: cannot be combined with minimalTimeBetweenNotifications in subscription",
         ),
         (
             "<m2mPoc><contactInfo><contactURI>a</contactURI><other/></contactInfo></m2mPoc>",
-            "other: excludes contactURI in contactInfo",
+            "other: cannot be combined with contactURI in contactInfo",
         ),
         ("<m2mPoc><contactInfo/></m2mPoc>", "contactURI: is missing in contactInfo"),
-        // V1 has them, V2 has no replacement.
+        // These criteria exist in V1 and have no replacement in V2.
         (
             "<subscription><filterCriteria><ifMatch>e</ifMatch></filterCriteria></subscription>",
-            "ifMatch: a criterion of V1.1.1 that is not supported",
+            "ifMatch: this V1.1.1 filter criterion is not supported",
         ),
         (
             "<subscription><filterCriteria><creator>/m2m/applications/a</creator></filterCriteria></subscription>",
-            "creator: a criterion of V1.1.1 that is not supported",
+            "creator: this V1.1.1 filter criterion is not supported",
         ),
         (
             "<subscription><creator>/m2m/applications/a</creator></subscription>",
@@ -245,11 +245,11 @@ fn xml_refusals_name_the_element_and_say_what_was_expected() {
         ),
         (
             "<contentInstance><content><binaryContent>aGk=</binaryContent><textContent>hi</textContent></content></contentInstance>",
-            "textContent: content holds one of binaryContent and textContent, once",
+            "textContent: content must have exactly one binaryContent or textContent",
         ),
         (
             "<contentInstance><content>aGk=<textContent>hi</textContent></content></contentInstance>",
-            "content: text beside an element",
+            "content: cannot contain both text and a child element",
         ),
         (
             "<contentInstance><content><other/></content></contentInstance>",
@@ -271,78 +271,78 @@ fn xml_refusals_name_the_element_and_say_what_was_expected() {
             "<applications><applicationCollection><namedReference>/a</namedReference></applicationCollection></applications>",
             "id: is missing in namedReference",
         ),
-        ("<container/><container/>", "container: a second root element"),
+        ("<container/><container/>", "container: only one root element is allowed"),
         ("<mgmtObj xmlns:v='urn:v'><colour/></mgmtObj>", "colour: unknown element in mgmtObj"),
     ] {
         xml(text, &format!("refused: {expected}"));
     }
     let refusal =
         outcome(Format::Xml, "<contentInstance><content>a-_b</content></contentInstance>", Expect::Any);
-    assert!(refusal.starts_with("refused: content: not base64"), "{refusal}");
+    assert!(refusal.starts_with("refused: content: not valid base64"), "{refusal}");
 }
 
 #[test]
-fn json_refusals_name_the_member_and_say_what_was_expected() {
+fn json_errors_name_the_member_and_the_expected_value() {
     for (text, expected) in [
-        (r#"[]"#, "not an object with one member, named after its type"),
-        (r#"{}"#, "not an object with one member, named after its type"),
-        (r#"{"container":{},"application":{}}"#, "not an object with one member, named after its type"),
-        (r#"{"nothing":{}}"#, "nothing: no resource, attribute or message of this name"),
-        (r#"{"container":[]}"#, "container: an object was expected"),
+        (r#"[]"#, "expected a JSON object with a single member named after the type"),
+        (r#"{}"#, "expected a JSON object with a single member named after the type"),
+        (r#"{"container":{},"application":{}}"#, "expected a JSON object with a single member named after the type"),
+        (r#"{"nothing":{}}"#, "nothing: unknown resource type, attribute or message"),
+        (r#"{"container":[]}"#, "container: expected an object"),
         (r#"{"container":{"colour":1}}"#, "colour: unknown member of container"),
         (
             r#"{"subscription":{"filterCriteria":{"ifMatch":["e"]}}}"#,
-            "ifMatch: a criterion of V1.1.1 that is not supported",
+            "ifMatch: this V1.1.1 filter criterion is not supported",
         ),
-        (r#"{"container":{"maxByteSize":1.5}}"#, "maxByteSize: not an integer of 64 bits"),
-        (r#"{"container":{"maxByteSize":1e17}}"#, "maxByteSize: not an integer of 64 bits"),
-        (r#"{"container":{"maxByteSize":18446744073709551616}}"#, "maxByteSize: not an integer of 64 bits"),
+        (r#"{"container":{"maxByteSize":1.5}}"#, "maxByteSize: not a valid 64-bit integer"),
+        (r#"{"container":{"maxByteSize":1e17}}"#, "maxByteSize: not a valid 64-bit integer"),
+        (r#"{"container":{"maxByteSize":18446744073709551616}}"#, "maxByteSize: not a valid 64-bit integer"),
         (
             r#"{"container":{"maxByteSize":9223372036854775808}}"#,
-            "maxByteSize: out of range (-9223372036854775808 to 9223372036854775807)",
+            "maxByteSize: 9223372036854775808 is out of range (-9223372036854775808 to 9223372036854775807)",
         ),
-        (r#"{"container":{"maxByteSize":true}}"#, "maxByteSize: a boolean was not expected"),
-        (r#"{"container":{"maxByteSize":null}}"#, "maxByteSize: is null; leave it out instead"),
-        (r#"{"container":{"maxByteSize":[1]}}"#, "maxByteSize: one value expected, not an array"),
-        (r#"{"container":{"expirationTime":5}}"#, "expirationTime: a string was expected, not a number"),
-        (r#"{"container":{"searchStrings":["a"]}}"#, "searchStrings: an object was expected"),
+        (r#"{"container":{"maxByteSize":true}}"#, "maxByteSize: must not be a boolean"),
+        (r#"{"container":{"maxByteSize":null}}"#, "maxByteSize: must not be null; omit it instead"),
+        (r#"{"container":{"maxByteSize":[1]}}"#, "maxByteSize: expected a single value, found an array"),
+        (r#"{"container":{"expirationTime":5}}"#, "expirationTime: expected a string, found a number"),
+        (r#"{"container":{"searchStrings":["a"]}}"#, "searchStrings: expected an object"),
         (
             r#"{"container":{"searchStrings":{"searchString":["a"],"b":1}}}"#,
             "b: unknown member of searchStrings",
         ),
         (
             r#"{"container":{"searchStrings":{"searchString":["\u0000"]}}}"#,
-            "searchString: a character that XML does not allow",
+            "searchString: contains a character that XML does not allow",
         ),
         (
             r#"{"subscription":{"minimalTimeBetweenNotifications":1,"delayTolerance":"2013-06-02T00:00:00Z"}}"#,
-            "delayTolerance: excludes minimalTimeBetweenNotifications in subscription",
+            "delayTolerance: cannot be combined with minimalTimeBetweenNotifications in subscription",
         ),
-        (r#"{"contentInstance":{"content":{}}}"#, "content: one of binaryContent and textContent is missing"),
+        (r#"{"contentInstance":{"content":{}}}"#, "content: requires binaryContent or textContent"),
         (
             r#"{"contentInstance":{"content":{"contentType":"text/plain"}}}"#,
-            "content: one of binaryContent and textContent is missing",
+            "content: requires binaryContent or textContent",
         ),
         (
             r#"{"contentInstance":{"content":{"binaryContent":"aGk=","textContent":"hi"}}}"#,
-            "textContent: content holds one of binaryContent and textContent",
+            "textContent: content must have exactly one binaryContent or textContent",
         ),
         (
             r#"{"accessRight":{"permissions":{"permission":[{"permissionFlags":{"flag":["SHOUT"]},"permissionHolders":{}}]}}}"#,
-            "flag: not one of READ, WRITE, DISCOVER, DELETE, CREATE",
+            "flag: must be one of READ, WRITE, DISCOVER, DELETE, CREATE",
         ),
         (
             r#"{"accessRight":{"permissions":{"permission":[{"permissionFlags":{"flag":[]}}]}}}"#,
             "permissionHolders: is missing in permission",
         ),
-        (r#"{"mgmtObj":{"{urn:v}a b":1}}"#, "{urn:v}a b: not a name or {namespace}name"),
+        (r#"{"mgmtObj":{"{urn:v}a b":1}}"#, "{urn:v}a b: not a valid XML name; expected name or {namespace}name"),
         (r#"{"mgmtObj":{"{http://uri.etsi.org/m2m}x":1}}"#, "x: unknown member of mgmtObj"),
     ] {
         json(text, &format!("refused: {expected}"));
     }
     for text in [r#"{"container":{"id":"a","id":"a"}}"#, r#"{"container":{"id":"a","\u0069d":"a"}}"#] {
         let refusal = outcome(Format::Json, text, Expect::Any);
-        assert!(refusal.starts_with("refused: not acceptable JSON: id: stands more than once"), "{refusal}");
+        assert!(refusal.starts_with("refused: invalid JSON: id: appears more than once"), "{refusal}");
     }
 }
 
@@ -358,7 +358,7 @@ fn json_is_written_with_arrays_and_read_with_bare_values() {
         r#"{"accessRight":{"permissions":{"permission":[]}}}"#,
     );
     json(r#"{"container":{"maxByteSize":"12"}}"#, r#"{"container":{"maxByteSize":12}}"#);
-    // JSON has one number here, however it is written.
+    // All these spellings are the same JSON number.
     for hundred in ["100.0", "1E2", "1e+2", "100"] {
         let container = |size: &str| format!(r#"{{"container":{{"maxByteSize":{size}}}}}"#);
         json(&container(hundred), &container("100"));
@@ -370,20 +370,20 @@ fn json_is_written_with_arrays_and_read_with_bare_values() {
 }
 
 #[test]
-fn another_root_than_the_expected_one_is_refused() {
+fn an_unexpected_root_is_rejected() {
     let check = |text: &str, expect, expected: &str| assert_eq!(outcome(Format::Xml, text, expect), expected);
     check("<container/>", Expect::Resource(ResourceType::Container), "<m2m:container/>");
     check(
         "<container/>",
         Expect::Resource(ResourceType::Application),
-        "refused: container: application was expected",
+        "refused: container: wrong root element; expected application",
     );
-    check("<container/>", Expect::Message("notify"), "refused: container: notify was expected");
+    check("<container/>", Expect::Message("notify"), "refused: container: wrong root element; expected notify");
     check("<errorInfo/>", Expect::Message("errorInfo"), "<m2m:errorInfo/>");
     check(
         "<expirationTime/>",
         Expect::Message("errorInfo"),
-        "refused: expirationTime: errorInfo was expected",
+        "refused: expirationTime: wrong root element; expected errorInfo",
     );
     check(
         "<m:mgmtObj xmlns:m='http://uri.etsi.org/m2m' xmlns:i='http://www.w3.org/2001/XMLSchema-instance' i:type='m:EtsiMemory'/>",
@@ -393,7 +393,7 @@ fn another_root_than_the_expected_one_is_refused() {
 }
 
 #[test]
-fn parts_of_attributes_stand_alone() {
+fn parts_of_attributes_can_be_the_root_element() {
     use banyan_model::Value;
     let read = |format, text: &str| match decode(format, text.as_bytes(), &Limits::default(), Expect::Any) {
         Body::Attribute { name, value } => Some((name, value)),
@@ -420,7 +420,7 @@ fn parts_of_attributes_stand_alone() {
         (name.as_str(), fields.name, fields.get("id")),
         ("permission", "PermissionType", Some(&text("p")))
     );
-    assert_eq!(read(Format::Xml, "<flag>LOOK</flag>"), None, "an entry is checked as in its list");
+    assert_eq!(read(Format::Xml, "<flag>LOOK</flag>"), None, "a single entry is validated like a list entry");
 }
 
 #[test]
@@ -440,11 +440,11 @@ fn the_content_type_chooses_the_reader() {
         panic!()
     };
     assert_eq!(refusal.status, StatusCode::UnsupportedMediaType);
-    assert_eq!(refusal.info, "Content-Type: only the charset UTF-8 is accepted");
+    assert_eq!(refusal.info, "Content-Type: unsupported charset; use UTF-8");
 }
 
 #[test]
-fn content_that_is_no_text_falls_back_to_base64() {
+fn content_that_is_not_text_falls_back_to_base64() {
     use banyan_model::{Content, Representation, Value, value::ContentForm};
     let written = |format, bytes: &'static [u8]| {
         let mut instance = Representation::new(ResourceType::ContentInstance);

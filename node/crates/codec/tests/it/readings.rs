@@ -1,4 +1,4 @@
-//! Readings that are written in any format are read again as they were.
+//! Readings survive a round trip through every output format.
 
 use banyan_codec::readings::{Arrival, Format, NewBatch, Reading, Value, Writer, stored, stored_for_writer};
 use banyan_model::Timestamp;
@@ -18,7 +18,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
     #[test]
-    fn readings_come_back(mut readings in vec(reading(), 1..20)) {
+    fn readings_round_trip(mut readings in vec(reading(), 1..20)) {
         readings.sort_by_key(|reading| reading.time);
         for format in FORMATS {
             let mut writer = Writer::new(format, false);
@@ -27,7 +27,7 @@ proptest! {
                 document.extend(writer.readings(page));
             }
             document.extend(writer.end());
-            // With its media type, and by what it looks like.
+            // Once with the declared media type, and once with format detection.
             for media_type in [Some(format.media_type()), None] {
                 let arrival = Arrival { at: Timestamp(4_102_444_800_000), time: None, zone: None };
                 let batch = NewBatch::read(media_type, &document, arrival);
@@ -40,7 +40,7 @@ proptest! {
 }
 
 fn reading() -> impl Strategy<Value = Reading> {
-    // From 1978, when SenML's times begin, to 2099.
+    // From 1978, the earliest absolute time in SenML, to 2099.
     let time = 268_435_456_000_i64..4_102_444_800_000;
     (time.prop_map(Timestamp), option::of(name()), value(), option::of(name()))
         .prop_map(|(time, name, value, unit)| Reading { time, name, value, unit })
@@ -53,7 +53,7 @@ fn name() -> impl Strategy<Value = Arc<str>> {
         .prop_map(Arc::from)
 }
 
-/// Generates values, among them texts that look like numbers, formulas and marked texts.
+/// Generates values, including strings that look like numbers, formulas or escaped text.
 fn value() -> impl Strategy<Value = Value> {
     let texts = [
         "21.5",
@@ -108,7 +108,7 @@ fn written(format: Format) -> String {
 }
 
 #[test]
-fn each_format_has_its_form() {
+fn each_format_produces_the_expected_output() {
     for (format, expected) in [
         (
             Format::Json,

@@ -15,17 +15,17 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
 
     #[test]
-    fn representations_come_back(representation in representations()) {
+    fn representations_round_trip(representation in representations()) {
         check(Body::Representation(representation))?;
     }
 
     #[test]
-    fn messages_come_back(message in messages()) {
+    fn messages_round_trip(message in messages()) {
         check(Body::Message(message))?;
     }
 
     #[test]
-    fn attributes_come_back((name, value) in attributes()) {
+    fn attributes_round_trip((name, value) in attributes()) {
         for format in [Format::Xml, Format::Json] {
             let document = encode_attribute(format, name, &value).expect("the tables have it");
             let read = decode(format, &document, &Limits::default(), Expect::Any);
@@ -91,8 +91,8 @@ fn structure(name: &'static str) -> BoxedStrategy<Struct> {
     values(fields, true).prop_map(named).boxed()
 }
 
-/// Generates values for fields, within occurrence and choice; `required` adds everything that the schema requires
-/// (structs).
+/// Generates field values that respect occurrence and choice constraints. If `required` is true (for structs), every
+/// field that the schema requires is included.
 fn values(fields: Vec<&'static FieldDef>, required: bool) -> BoxedStrategy<Vec<(&'static str, Value)>> {
     let mut parts: Vec<BoxedStrategy<Vec<(&'static str, Value)>>> = Vec::new();
     let mut rest = fields.as_slice();
@@ -250,7 +250,7 @@ fn foreign() -> impl Strategy<Value = Element> {
                 namespace: namespace.into(),
                 name,
                 attributes,
-                // White space between children is layout and is not read back.
+                // Whitespace between children is insignificant and does not round-trip.
                 text: if text.trim().is_empty() { String::new() } else { text },
                 children,
             },

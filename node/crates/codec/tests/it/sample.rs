@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Extent {
-    /// All fields, and the first one of exclusive alternatives.
+    /// All fields, using the first alternative of each choice.
     Full,
     /// The fields that the schema requires.
     Minimal,
@@ -41,7 +41,7 @@ fn values(fields: impl Iterator<Item = &'static FieldDef>, extent: Extent) -> Ve
     for field in fields {
         // No boolean matches the pattern of capabilityInstance.attached (node/crates/model/tables/README.md, doubt 6).
         let unwritable = field.xsd_type == "m2m:TFboolean";
-        // An alternative of an optional choice: that of subscription, whose members have min 1.
+        // The subscription's choice is optional, although its alternatives have min 1.
         let optional = field.min == 0 || field.name == "minimalTimeBetweenNotifications";
         if unwritable || choices.contains(&field.choice) || (extent == Extent::Minimal && optional) {
             continue;

@@ -36,7 +36,7 @@ fn samples_are_read_and_written_again() {
     schema::assert_all_valid(schema::V2, documents.iter().map(|(name, text)| (name.clone(), text.as_ref())));
 }
 
-/// Joins the lines, except for the one after the XML declaration, and adds milliseconds to the times of the SCL.
+/// Joins all lines except the XML declaration, and adds milliseconds to the timestamps that the SCL sets.
 fn without_layout(text: &str) -> String {
     let (declaration, rest) = text.split_once('\n').expect("the declaration has its line");
     let rest: String = rest.lines().map(str::trim_start).collect();

@@ -8,7 +8,7 @@ fn arrival() -> Arrival {
     Arrival { at: NOON, time: None, zone: None }
 }
 
-/// Returns a reading as `12:00:00 name=value unit`; days other than that of the arrival are named, too.
+/// Formats a reading as `12:00:00 name=value unit`. The date is included if it differs from the arrival date.
 fn shown(reading: &Reading) -> String {
     let Reading { time, name, value, unit } = reading;
     let time = time.to_string().replace("2026-12-23T", "").replace('Z', "");
@@ -21,7 +21,7 @@ fn shown(reading: &Reading) -> String {
     }
 }
 
-/// Reads content on its arrival, and again as it is stored.
+/// Parses content as on arrival, and again as from storage.
 fn read(media_type: Option<&str>, octets: &[u8], arrival: Arrival) -> Result<Vec<String>, String> {
     let batch = NewBatch::read(media_type, octets, arrival).map_err(|refusal| refusal.info)?;
     let readings = stored(Some(&batch.media_type), octets, arrival.at, batch.span);
@@ -47,7 +47,7 @@ fn check_refusal(media_type: &str, content: &str, expected: &str) {
 }
 
 #[test]
-fn a_value_alone_is_a_reading() {
+fn a_bare_value_is_a_reading() {
     check("", "21.50\n", &["12:00:00 21.50"]);
     check("text/plain; charset=utf-8", "21,5", &["12:00:00 21.5"]);
     check("application/x-www-form-urlencoded", "1,000", &["12:00:00 \"1,000\""]);
@@ -68,7 +68,7 @@ fn a_value_alone_is_a_reading() {
 }
 
 #[test]
-fn an_object_is_one_reading_or_has_one_in_each_member() {
+fn an_object_is_one_reading_or_one_reading_per_member() {
     check("", r#"{"v":5,"u":"kW"}"#, &["12:00:00 5 kW"]);
     check("", r#"{"value":"on","name":"pump","time":"2026-12-23T11:00:00Z"}"#, &["11:00:00 pump=\"on\""]);
     check(
@@ -84,7 +84,7 @@ fn an_object_is_one_reading_or_has_one_in_each_member() {
 }
 
 #[test]
-fn messages_of_real_devices_have_their_values_and_times() {
+fn values_and_times_are_extracted_from_real_device_messages() {
     // Tasmota, with the clock set to local time, and before it is set.
     check(
         "",
@@ -98,7 +98,7 @@ fn messages_of_real_devices_have_their_values_and_times() {
         r#"{"method":"NotifyStatus","params":{"ts":1798023600.12,"switch:0":{"apower":50.1}}}"#,
         &["11:00:00.12 method=\"NotifyStatus\"", "11:00:00.12 params.switch:0.apower=50.1"],
     );
-    // ChirpStack and The Things Stack, whose receivers have counters with the names of times.
+    // ChirpStack and The Things Stack, whose receivers report counters that are named like timestamps.
     check(
         "",
         r#"{"time":"2026-12-23T11:00:00.1+00:00","deviceInfo":{"deviceName":"tank"},"object":{"level":63.5}}"#,
@@ -147,15 +147,15 @@ fn senml_has_base_fields_and_relative_times() {
     check_refusal(
         "",
         r#"[{"n":"a","v":1},{"n":"a","v":1,"t":1798027200000}]"#,
-        "[1].t: 1798027200000 would be milliseconds",
+        "[1].t: 1798027200000 looks like milliseconds",
     );
-    check_refusal("", r#"[{"n":"a","v":1,"x_":1}]"#, "[0].x_: a label that must be understood");
+    check_refusal("", r#"[{"n":"a","v":1,"x_":1}]"#, "[0].x_: unsupported must-understand label");
     check_refusal("application/senml+json", r#"[{"n":"a","v":NaN}]"#, "[0].v: not a number");
-    check_refusal("application/senml+json", r#"[{"n":"a","v":1,"bver":11}]"#, "[0].bver: a version after 10");
+    check_refusal("application/senml+json", r#"[{"n":"a","v":1,"bver":11}]"#, "[0].bver: unsupported SenML version; the latest supported version is 10");
 }
 
 #[test]
-fn tables_are_read_as_spreadsheets_save_them() {
+fn csv_exported_by_spreadsheets_is_parsed() {
     let expected = ["11:00:00 level=63.5", "11:00:00 state=\"on\"", "11:15:00 level=1000.125"];
     check(
         "text/csv",
@@ -180,29 +180,29 @@ fn tables_are_read_as_spreadsheets_save_them() {
         "line 3: 2 fields, but the header has 3",
     );
     check_refusal("text/csv", "time,a\n2026-12-23T11:00:00Z,1,2\n", "line 2: field 3 has no name");
-    check_refusal("text/csv", "time,a\n,1\n", "line 2: time: empty");
-    check_refusal("text/csv", "time,a\n12/11/2026,1\n", "line 2: time: 12/11/2026 may begin with the day");
+    check_refusal("text/csv", "time,a\n,1\n", "line 2: time: must not be empty");
+    check_refusal("text/csv", "time,a\n12/11/2026,1\n", "line 2: time: ambiguous date 12/11/2026");
     check_refusal("text/csv", "time,a\n2026-12-23T11:00:00Z,1e999\n", "line 2: a: 1e999 is too large");
     let latin = read(Some("text/csv"), b"time;t in \xB0C\n1798023600;1\n", arrival());
     assert!(latin.unwrap_err().contains("CSV UTF-8"));
 }
 
 #[test]
-fn json_lines_are_readings_with_lines() {
+fn json_lines_are_parsed_and_errors_give_the_line_number() {
     let lines = "{\"level\":1,\"ts\":1798022700}\r\n\r\n{\"level\":2,\"ts\":1798023600}\n";
     check("application/x-ndjson", lines, &["10:45:00 level=1", "11:00:00 level=2"]);
     check("", lines, &["10:45:00 level=1", "11:00:00 level=2"]);
-    check_refusal("application/jsonl", "{\"a\":1}\n{\"a\":", "line 2: not JSON");
+    check_refusal("application/jsonl", "{\"a\":1}\n{\"a\":", "line 2: invalid JSON");
     check_refusal(
         "application/jsonl",
         "{\"a\":1}\n{\"a\":1,\"ts\":\"noon\"}",
-        "line 2: ts: \"noon\" is no time",
+        "line 2: ts: invalid time \"noon\"",
     );
 }
 
 #[test]
-fn what_is_nearly_a_batch_is_refused_with_the_place() {
-    check_refusal("", r#"{"v":5"#, "readings: not JSON");
+fn a_malformed_batch_is_rejected_with_the_error_location() {
+    check_refusal("", r#"{"v":5"#, "readings: invalid JSON");
     check_refusal("application/json", "[1,1e999]", "[1]: 1e999 is too large");
     check_refusal("", r#"{"time":"2026-12-24T12:00:01Z","v":5}"#, "time: more than a day ahead");
     check_refusal(
@@ -213,12 +213,12 @@ fn what_is_nearly_a_batch_is_refused_with_the_place() {
     let many = format!("[{}1]", "1,".repeat(READINGS_MAX));
     check_refusal("", &many, "[10000]: more than 10000 readings");
     assert_eq!(read(None, many.replacen("1,", "", 1).as_bytes(), arrival()).unwrap().len(), READINGS_MAX);
-    // Text may begin with a bracket.
+    // Plain text may start with a bracket.
     check("text/plain", "[12:00] started", &["12:00:00 \"[12:00] started\""]);
 }
 
 #[test]
-fn a_time_beside_the_content_is_that_of_the_values_without_one() {
+fn a_time_parameter_applies_to_values_without_a_time() {
     let eleven = Timestamp(NOON.0 - 3_600_000);
     let with_time = Arrival { time: Some(eleven), ..arrival() };
     assert_eq!(read(None, b"21.5", with_time).unwrap(), ["11:00:00 21.5"]);
@@ -227,7 +227,7 @@ fn a_time_beside_the_content_is_that_of_the_values_without_one() {
     let mixed = br#"[{"v":1,"t":1798022700},{"v":2}]"#;
     assert_eq!(
         read(None, mixed, with_time).unwrap_err(),
-        "time: some of the readings have a time of their own"
+        "time: cannot be used when only some readings have their own time"
     );
     let tomorrow = Arrival { time: Some(Timestamp(NOON.0 + AHEAD_MAX + 1)), ..arrival() };
     assert!(read(None, b"21.5", tomorrow).unwrap_err().starts_with("time: more than a day ahead"));
@@ -243,9 +243,9 @@ fn readings_without_a_time_are_the_newest_of_their_batch() {
 }
 
 #[test]
-fn local_times_need_a_zone_where_they_tell_readings_apart() {
+fn different_local_times_in_a_batch_need_a_zone() {
     let table = "time,level\n2026-12-23 11:00,1\n2026-12-23 11:15,2\n";
-    check_refusal("text/csv", table, "line 3: time: names no zone");
+    check_refusal("text/csv", table, "line 3: time: has no time zone");
     let with_zone = Arrival { zone: Zone::parse("+01:00"), ..arrival() };
     assert_eq!(
         read(Some("text/csv"), table.as_bytes(), with_zone).unwrap(),
@@ -255,19 +255,19 @@ fn local_times_need_a_zone_where_they_tell_readings_apart() {
     check_refusal(
         "",
         r#"[{"v":1,"time":"2026-12-23T11:00:00"},{"v":1,"time":"2026-12-23T11:00:00Z"}]"#,
-        "[1].time: some of the times have a zone",
+        "[1].time: cannot mix times with and without a time zone",
     );
 }
 
 #[test]
-fn a_batch_without_a_span_counts_at_its_arrival() {
+fn a_batch_without_a_span_uses_its_arrival_time() {
     let content = br#"[{"v":1,"t":1798022700},{"v":2,"t":1798023600}]"#;
     let readings = stored(Some("application/senml+json"), content, NOON, None);
     assert_eq!(readings.iter().map(shown).collect::<Vec<_>>(), ["12:00:00 1", "12:00:00 2"]);
 }
 
 #[test]
-fn deep_and_wide_documents_end_early() {
+fn parsing_stops_early_for_deep_or_wide_documents() {
     check("", &format!("{}1{}", "[".repeat(100_000), "]".repeat(100_000)), &[]);
     check("", &format!("{}1{}", r#"{"a":"#.repeat(100_000), "}".repeat(100_000)), &[]);
     check("", &format!("{}1{}", r#"{"ts":["#.repeat(100_000), "]}".repeat(100_000)), &[]);

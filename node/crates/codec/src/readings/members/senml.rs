@@ -1,4 +1,4 @@
-//! Records of SenML (RFC 8428), and the short form of them: `{"v": 5, "u": "kW"}` or `{"value": 5, "unit": "kW"}`.
+//! SenML records (RFC 8428) and their short forms: `{"v": 5, "u": "kW"}` or `{"value": 5, "unit": "kW"}`.
 
 use super::{Members, number, open, scalar, time_of};
 use crate::readings::{
@@ -12,15 +12,15 @@ use banyan_model::Refusal;
 use serde_json::value::RawValue;
 use std::borrow::Cow;
 
-/// Labels of a record. `ut`, the time until the next one, says nothing about the reading.
+/// Labels of a record. `ut`, the time until the next update, does not affect the reading.
 const LABELS: [&str; 15] =
     ["n", "u", "v", "vs", "vb", "vd", "s", "t", "ut", "bn", "bt", "bu", "bv", "bs", "bver"];
-/// Newest version of the format that is known (`bver`).
+/// Latest supported SenML version (`bver`).
 const VERSION: f64 = 10.0;
-/// From this on, a time in seconds is beyond year 5000: milliseconds.
+/// As seconds, values from here on would be after the year 5000, so they must be milliseconds.
 const MILLISECONDS_MIN: f64 = 1e11;
 
-/// Base fields, which hold for the records after them.
+/// Base fields, which apply to all following records.
 #[derive(Default)]
 pub(crate) struct Base {
     name: String,
@@ -30,7 +30,8 @@ pub(crate) struct Base {
     sum: Option<Number>,
 }
 
-/// Returns true if an object is one reading, and not an object whose members are readings: `{"v": 230, "i": 5}` has two.
+/// Returns true if an object is a single reading rather than one reading per member. `{"v": 230, "i": 5}` is two
+/// readings.
 pub(super) fn is_record(members: &[Member<'_>]) -> bool {
     let has = |label: &str| members.iter().any(|(name, _)| name == label);
     let has_value =
@@ -47,7 +48,7 @@ pub(super) fn is_record(members: &[Member<'_>]) -> bool {
 }
 
 impl Members<'_> {
-    /// Adds the readings of a record. `is_strict` if its media type promises SenML.
+    /// Adds the readings of a record. `is_strict` is true if the media type is SenML.
     pub(super) fn record(
         &mut self,
         members: &[Member<'_>],
@@ -68,13 +69,13 @@ impl Members<'_> {
                 "bv" => self.base.value = Some(digits(value, &place)?),
                 "bs" => self.base.sum = Some(digits(value, &place)?),
                 "bver" if digits(value, &place)?.to_f64() > VERSION => {
-                    return Err(place.refuse(format_args!("a version after {VERSION}")).into());
+                    return Err(place.refuse(format_args!("unsupported SenML version; the latest supported version is {VERSION}")).into());
                 }
                 label if is_value(label) => {}
                 label if label == "t" || time::is_name(label) => time = Some((label, value)),
-                // RFC 8428 4.4: whoever does not know it must not use the record.
+                // RFC 8428 4.4: a receiver that does not understand such a label must not use the record.
                 label if label.ends_with('_') => {
-                    return Err(place.refuse("a label that must be understood, and is not").into());
+                    return Err(place.refuse("unsupported must-understand label (ends in '_')").into());
                 }
                 _ => {}
             }
@@ -109,7 +110,7 @@ impl Members<'_> {
         Ok(())
     }
 
-    /// Reads `t`: seconds, after now if they are few, added to the base time.
+    /// Parses `t`: seconds added to the base time. A small total is relative to now.
     fn seconds(&self, value: &RawValue, place: &Place<'_>) -> Result<MeasurementTime, Refusal> {
         match open(value, place)? {
             Json::Number(digits) => self.after_base(number(digits, place)?.to_f64(), place),
@@ -121,7 +122,7 @@ impl Members<'_> {
         let seconds = self.base.time + seconds;
         if seconds >= MILLISECONDS_MIN {
             return Err(
-                place.refuse(format_args!("{seconds} would be milliseconds; it counts seconds since 1970"))
+                place.refuse(format_args!("{seconds} looks like milliseconds; expected seconds since 1970"))
             );
         }
         let at = from_millis(seconds * 1e3);
@@ -129,7 +130,7 @@ impl Members<'_> {
     }
 }
 
-/// Returns true for the label of a value: each is a reading.
+/// Returns true for a value label. Each value becomes a reading.
 fn is_value(label: &str) -> bool {
     matches!(label, "v" | "vs" | "vb" | "vd" | "s" | "value")
 }
@@ -138,7 +139,7 @@ fn text<'a>(value: &'a RawValue, place: &Place<'_>) -> Result<Cow<'a, str>, Refu
     match open(value, place)? {
         Json::Text(text) => Ok(text),
         Json::Null => Ok(Cow::default()),
-        _ => Err(place.refuse("not a text")),
+        _ => Err(place.refuse("not a string")),
     }
 }
 
@@ -151,5 +152,5 @@ fn digits(value: &RawValue, place: &Place<'_>) -> Result<Number, Refusal> {
 
 fn sum(base: Option<&Number>, number: Number, place: &Place<'_>) -> Result<Number, Refusal> {
     let Some(base) = base else { return Ok(number) };
-    base.plus(&number).ok_or_else(|| place.refuse("too large with the base value"))
+    base.plus(&number).ok_or_else(|| place.refuse("too large after adding the base value"))
 }

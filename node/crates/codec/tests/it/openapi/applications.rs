@@ -1,14 +1,14 @@
-//! The part of the description that an application needs, in a form that client generators understand: only JSON, one
-//! name for each schema whatever its case, each error with its type.
+//! The subset of the description that applications need, in a form that client generators understand: JSON only, schema
+//! names that are unique regardless of case, and a type for every error.
 
 use serde_json::{Map, Value as Json, json};
 
 use super::visit;
 
-/// Paths below `/applications/{application}` begin with this.
+/// Abbreviation for the path prefix `/applications/{application}`.
 const OWN: &str = "~";
 
-/// Paths with the name of what GET returns, and of what POST creates (empty: no POST).
+/// Each path with the resource name for GET and the resource name for POST (empty if there is no POST).
 const PATHS: [(&str, &str, &str); 33] = [
     ("/", "SclBase", ""),
     ("/discovery", "Discovery", ""),
@@ -58,16 +58,16 @@ const PATHS: [(&str, &str, &str); 33] = [
 ];
 
 const ERRORS: [(&str, &str); 7] = [
-    ("400", "Something in the request is wrong; additionalInfo names it."),
-    ("401", "The requestingEntity may not do this."),
-    ("403", "Nobody may do this."),
-    ("404", "The resource does not exist, or the requestingEntity may not know of it."),
-    ("408", "Not done in time; a write may still be carried out. From a poll: nothing came, poll again."),
-    ("409", "The name is taken."),
-    ("503", "Try again after the seconds in Retry-After."),
+    ("400", "The request is invalid. additionalInfo describes the problem."),
+    ("401", "The requestingEntity does not have permission for this operation."),
+    ("403", "The operation is forbidden, regardless of permissions."),
+    ("404", "The resource does not exist, or the requestingEntity is not allowed to discover it."),
+    ("408", "The request timed out. A write may still be applied. For a long poll, no message arrived; poll again."),
+    ("409", "A resource with this name already exists."),
+    ("503", "The service is temporarily unavailable. Retry after the number of seconds in the Retry-After header."),
 ];
 
-/// Returns this part of the `whole` description.
+/// Extracts the application subset from the `whole` description.
 pub(super) fn part(whole: &Json) -> Json {
     let paths: Map<String, Json> = PATHS
         .iter()
@@ -80,8 +80,8 @@ pub(super) fn part(whole: &Json) -> Json {
     let mut part = whole.clone();
     part["info"]["title"] = json!("Banyan for applications");
     part["info"]["description"] = json!(
-        "What an application needs of the resource tree of ETSI TS 102 690, as JSON. Send the application's URI or its \
-         name in the header From with every request."
+        "The parts of the ETSI TS 102 690 resource tree that applications use, in JSON. Send the application's URI or \
+         name in the From header of every request."
     );
     part["servers"] = json!([{"url": "http://localhost:8080/m2m"}]);
     part["components"]["schemas"] = schemas(&whole["components"]["schemas"], &json!(paths));
@@ -106,7 +106,8 @@ fn item(item: &Json, read: &str, created: &str) -> Json {
         let Some(operation) = operations.get_mut(method).and_then(Json::as_object_mut) else { continue };
         operation.insert("operationId".to_owned(), json!(format!("{verb}{name}")));
         operation.insert("tags".to_owned(), json!(["applications"]));
-        // Generators send it, though OpenAPI would have them derive it. Without it the answer is XML.
+        // OpenAPI expects clients to derive Accept, but generators send it if it is declared. Without it, the response
+        // is XML.
         let accept = json!({"in": "header", "name": "Accept", "schema": {"type": "string", "default": "application/json"}});
         let parameters = operation.entry("parameters").or_insert_with(|| json!([]));
         parameters.as_array_mut().expect("a list").push(accept);
@@ -143,7 +144,7 @@ fn schemas(all: &Json, paths: &Json) -> Json {
     Json::Object(used)
 }
 
-/// Returns a name that differs from the others by more than case: `errorInfo`, the document with an `ErrorInfo` in it,
+/// Returns a schema name that is unique regardless of case: `errorInfo`, the document that wraps an `ErrorInfo`,
 /// becomes `ErrorInfoDocument`, and `container.create` becomes `ContainerCreateDocument`.
 fn name_of(name: &str) -> String {
     if name.starts_with(char::is_uppercase) {
@@ -153,7 +154,7 @@ fn name_of(name: &str) -> String {
     name.split('.').map(capital).collect::<String>() + "Document"
 }
 
-/// Returns a part of the description without XML, and without the rules that generators take for types.
+/// Removes XML from a part of the description, along with the constraints that generators mistake for types.
 fn simplified(value: &Json) -> Json {
     match value {
         Json::Array(items) => items.iter().map(simplified).collect(),

@@ -1,4 +1,4 @@
-//! The requests of oneM2M as OpenAPI 3.1.
+//! The OpenAPI 3.1 description of the oneM2M API.
 
 use banyan_model::{
     onem2m::types::{Attribute, Shape, TYPES, Type},
@@ -6,23 +6,23 @@ use banyan_model::{
 };
 use serde_json::{Map, Value as Json, json};
 
-/// Parameters in the query, with their meaning.
+/// Query parameters and their descriptions.
 const QUERY: [(&str, &str); 12] = [
     (
         "rcn",
-        "Result content: 0 nothing, 1 the resource, 2 its address, 3 both, 4 and 8 descendants, 5 and 6 references, 9 changes.",
+        "Result content. 0: nothing. 1: the resource. 2: its address. 3: the address and the resource. 4: the resource and its descendants. 5: the resource and references to its descendants. 6: references only. 8: descendants only. 9: modified attributes.",
     ),
-    ("rt", "1: answer with 202 and the address of the result. 2: send the result to X-M2M-RTU."),
-    ("fu", "1: a discovery."),
-    ("ty", "Numbers of types, joined by +."),
-    ("lbl", "Labels, joined by +."),
-    ("cra", "Created at or after this time: 20261223T130122."),
-    ("crb", "Created before this time."),
-    ("lvl", "Levels below the target, at most."),
-    ("lim", "Number of results, at most."),
-    ("ofst", "The first result, from 1."),
-    ("drt", "2: addresses are resource-IDs."),
-    ("atrl", "The only attributes to show, joined by +."),
+    ("rt", "Response type, for non-blocking requests. 1: respond with 202 and an address to poll for the result. 2: send the result to the targets in X-M2M-RTU."),
+    ("fu", "Filter usage. Set to 1 for a discovery request."),
+    ("ty", "Resource type numbers to match, separated by +."),
+    ("lbl", "Labels to match, separated by +."),
+    ("cra", "Matches resources created at or after this time, such as 20261223T130122."),
+    ("crb", "Matches resources created before this time."),
+    ("lvl", "Maximum depth below the target resource."),
+    ("lim", "Maximum number of results."),
+    ("ofst", "Position of the first result to return, starting at 1."),
+    ("drt", "Desired identifier result type. Set to 2 to return resource-IDs instead of structured addresses."),
+    ("atrl", "Attributes to return, separated by +. All others are omitted."),
 ];
 
 pub(super) fn description() -> Json {
@@ -44,23 +44,23 @@ pub(super) fn description() -> Json {
     let header = |name: &str, description: &str| json!({"name": name, "in": "header", "required": true, "description": description, "schema": {"type": "string"}});
     let address = json!({
         "name": "address", "in": "path", "required": true, "schema": {"type": "string"},
-        "description": "A resource-ID, or names from CSEBase on with their slashes unescaped: cse-in/meter/power/la.",
+        "description": "A resource-ID, or a structured address that starts at CSEBase, such as cse-in/meter/power/la. Do not escape the slashes.",
     });
     json!({
         "openapi": "3.1.0",
         "info": {
-            "title": "Banyan, as a CSE of oneM2M",
+            "title": "Banyan, a oneM2M CSE",
             "version": env!("CARGO_PKG_VERSION"),
-            "description": "Release 3 over HTTP with JSON. Generated from the tables of the model; docs/onem2m.md has examples.",
+            "description": "oneM2M Release 3 over HTTP with JSON. This document is generated from the model tables. See docs/onem2m.md for examples.",
         },
         "servers": [{"url": "http://localhost:8080"}],
         "security": [{}, {"basic": []}, {"bearer": []}],
         "paths": {"/{address}": {
             "parameters": [
                 address,
-                header("X-M2M-Origin", "The AE-ID of the sender; C to get one in a registration."),
-                header("X-M2M-RI", "Any text; it comes back."),
-                header("X-M2M-RVI", "The release: 3."),
+                header("X-M2M-Origin", "The AE-ID of the originator. When registering, send C to have an AE-ID assigned."),
+                header("X-M2M-RI", "Request identifier: any string, which is echoed in the response."),
+                header("X-M2M-RVI", "Release version indicator. Set to 3."),
             ],
             "get": operation("retrieve", "200", &QUERY, None),
             "post": operation("create", "201", &QUERY[..2], Some(creations.into())),
@@ -77,7 +77,7 @@ pub(super) fn description() -> Json {
 fn operation(name: &str, status: &str, query: &[(&str, &str)], content: Option<Json>) -> Json {
     let parameter = |(name, description): &(&str, &str)| json!({"name": name, "in": "query", "description": description, "schema": {"type": "string"}});
     let headers =
-        json!({"X-M2M-RSC": {"description": "The response status code.", "schema": {"type": "integer"}}});
+        json!({"X-M2M-RSC": {"description": "The oneM2M response status code.", "schema": {"type": "integer"}}});
     let shown = TYPES.iter().filter(|of| !of.attributes.is_empty());
     let properties: Map<String, Json> =
         shown.map(|of| (format!("m2m:{}", of.name), reference(of, ""))).collect();
@@ -86,9 +86,9 @@ fn operation(name: &str, status: &str, query: &[(&str, &str)], content: Option<J
         "operationId": name,
         "parameters": query.iter().map(parameter).collect::<Vec<_>>(),
         "responses": {
-            status: response("The resource, or what rcn and fu ask for.", properties.into()),
-            "202": response("A non-blocking request was stored.", json!({"m2m:uri": {"type": "string"}})),
-            "default": response("A refusal, with its reason.", json!({"m2m:dbg": {"type": "string"}})),
+            status: response("The resource, or the result selected by rcn and fu.", properties.into()),
+            "202": response("The non-blocking request was accepted.", json!({"m2m:uri": {"type": "string"}})),
+            "default": response("The request failed. m2m:dbg contains the reason.", json!({"m2m:dbg": {"type": "string"}})),
         },
     });
     if let Some(content) = content {
@@ -109,7 +109,7 @@ fn one_of(types: impl Iterator<Item = &'static Type>, form: &str) -> Json {
     json!({"schema": {"oneOf": types.map(body).collect::<Vec<_>>()}})
 }
 
-/// Returns the schema of a request by the modes of its attributes, or without them that of a response.
+/// Returns the request schema for the given attribute modes, or the response schema if `mode` is `None`.
 fn resource(of: &Type, mode: Option<fn(&Attribute) -> Mode>) -> Json {
     let has = |attribute: &Attribute, wanted| mode.is_some_and(|mode| mode(attribute) == wanted);
     let mut properties = Map::new();

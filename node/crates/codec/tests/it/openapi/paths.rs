@@ -11,46 +11,49 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Types that can be at each path.
 type Tree = BTreeMap<String, BTreeSet<ResourceType>>;
 
-/// Answers of any operation other than its success: status, name, meaning.
+/// Non-success responses that all operations share, as (status, name, description).
 const FAILURES: [(&str, &str, &str); 5] = [
-    ("304", "NotModified", "If-None-Match or If-Modified-Since: the issuer has it already."),
-    ("404", "NotFound", "STATUS_NOT_FOUND: absent, or not to be known by the requestingEntity."),
-    ("405", "MethodNotAllowed", "STATUS_METHOD_NOT_ALLOWED: Allow lists the methods of this resource."),
+    ("304", "NotModified", "The resource has not changed, according to If-None-Match or If-Modified-Since."),
+    ("404", "NotFound", "STATUS_NOT_FOUND: the resource does not exist, or the requestingEntity is not allowed to discover it."),
+    ("405", "MethodNotAllowed", "STATUS_METHOD_NOT_ALLOWED: the Allow header lists the methods that this resource supports."),
     (
         "4XX",
         "Refused",
-        "400 STATUS_BAD_REQUEST: syntax, an attribute missing or not permitted, named in additionalInfo. \
-         401 STATUS_PERMISSION_DENIED: the requestingEntity lacks the flag. 402: no requestingEntity. \
-         403 STATUS_FORBIDDEN: never allowed here. 406 STATUS_NOT_ACCEPTABLE. 408 STATUS_REQUEST_TIMEOUT: a write may \
-         still be carried out. 409 STATUS_CONFLICT: the name is taken. 412: a condition does not hold. 413: the body is \
-         larger than the limit. 415 STATUS_UNSUPPORTED_MEDIA_TYPE.",
+        "400 STATUS_BAD_REQUEST: the syntax is invalid, or an attribute is missing or not permitted; see \
+         additionalInfo. 401 STATUS_PERMISSION_DENIED: the requestingEntity lacks the required permission. 402: the \
+         request has no requestingEntity. 403 STATUS_FORBIDDEN: the operation is forbidden, regardless of permissions. \
+         406 STATUS_NOT_ACCEPTABLE: no media type in Accept is available. 408 STATUS_REQUEST_TIMEOUT: the request \
+         timed out, but a write may still be applied. 409 STATUS_CONFLICT: a resource with this name already exists. \
+         412: a precondition failed. 413: the body exceeds the size limit. 415 STATUS_UNSUPPORTED_MEDIA_TYPE: the \
+         Content-Type is not supported.",
     ),
     (
         "5XX",
         "Failed",
-        "502 STATUS_BAD_GATEWAY: another SCL or an application did not answer. 503 STATUS_SERVICE_UNAVAILABLE: try \
-         again after Retry-After seconds. 504 STATUS_GATEWAY_TIMEOUT.",
+        "502 STATUS_BAD_GATEWAY: another SCL or an application did not respond. 503 STATUS_SERVICE_UNAVAILABLE: retry \
+         after the number of seconds in the Retry-After header. 504 STATUS_GATEWAY_TIMEOUT: timed out waiting for \
+         the response; the outcome is unknown.",
     ),
 ];
 
 /// Number of criteria that apply to every resource.
 const CONDITIONAL: usize = 4;
 
-/// filterCriteria and discovery criteria in the query: name, schema type, meaning.
+/// Query parameters for filterCriteria and discovery, as (name, schema type, description).
 const CRITERIA: [(&str, &str, &str); 13] = [
-    ("ifModifiedSince", "date-time", "lastModifiedTime strictly after"),
-    ("ifUnmodifiedSince", "date-time", "lastModifiedTime strictly before"),
-    ("ifNoneMatch", "list", "eTag differs from all"),
-    ("attributeAccessor", "string", "only this attribute"),
-    ("searchString", "list", "every one stands in searchStrings"),
-    ("createdAfter", "date-time", "creationTime strictly after"),
-    ("createdBefore", "date-time", "creationTime strictly before"),
-    ("sizeFrom", "integer", "contentSize strictly greater"),
-    ("sizeUntil", "integer", "contentSize strictly smaller"),
-    ("contentType", "list", "one of contentTypes matches; image/* matches image/png"),
-    ("metaDataOnly", "boolean", "leaves content out"),
-    ("searchPrefix", "string", "discovery: the URI of the subtree"),
-    ("maxSize", "integer", "discovery: how many URIs at most"),
+    ("ifModifiedSince", "date-time", "Matches if lastModifiedTime is strictly after this time."),
+    ("ifUnmodifiedSince", "date-time", "Matches if lastModifiedTime is strictly before this time."),
+    ("ifNoneMatch", "list", "Matches if the eTag differs from all of these values."),
+    ("attributeAccessor", "string", "Returns only this attribute."),
+    ("searchString", "list", "Matches if searchStrings contains all of these values."),
+    ("createdAfter", "date-time", "Matches if creationTime is strictly after this time."),
+    ("createdBefore", "date-time", "Matches if creationTime is strictly before this time."),
+    ("sizeFrom", "integer", "Matches if contentSize is strictly greater than this value."),
+    ("sizeUntil", "integer", "Matches if contentSize is strictly less than this value."),
+    ("contentType", "list", "Matches if any entry of contentTypes matches. Wildcards are allowed: image/* matches image/png."),
+    ("metaDataOnly", "boolean", "Omits the content of each instance."),
+    ("searchPrefix", "string", "Discovery only: the URI of the subtree to search."),
+    ("maxSize", "integer", "Discovery only: the maximum number of URIs to return."),
 ];
 
 pub(super) fn all() -> Json {
@@ -60,8 +63,8 @@ pub(super) fn all() -> Json {
     Json::Object(paths.chain(tree.iter().flat_map(|(path, types)| beside(path, types))).collect())
 }
 
-/// Returns the paths below a resource that the tables do not list: where a channel is polled, and the instances of a
-/// group's containers.
+/// Returns the paths below a resource that the tables do not list: a channel's long-polling endpoint, a container's
+/// readings, and the instances of a group's containers.
 fn beside(path: &str, types: &BTreeSet<ResourceType>) -> Vec<(String, Json)> {
     let instances = || created_in("/contentInstances", &[ResourceType::ContentInstances.def()]);
     let said = || vec!["membersContentResponses".to_owned()];
@@ -74,7 +77,7 @@ fn beside(path: &str, types: &BTreeSet<ResourceType>) -> Vec<(String, Json)> {
     let mut found = Vec::new();
     if types.contains(&ResourceType::NotificationChannel) {
         let notify = vec!["notify".to_owned(), "notifyCollection".to_owned()];
-        let poll = get("The next notification", "It came. 408: nothing came, poll again.", notify);
+        let poll = get("Wait for the next notification", "The next notification. A 408 response means that no message arrived; poll again.", notify);
         found.push(("poll", json!({"get": poll})));
     }
     if types.contains(&ResourceType::Container) {
@@ -87,11 +90,11 @@ fn beside(path: &str, types: &BTreeSet<ResourceType>) -> Vec<(String, Json)> {
         found.push(("readings", Json::Object(operations.into_iter().collect())));
     }
     if types.contains(&ResourceType::MembersContent) {
-        let mut post = get("CREATE a contentInstance in each member", "What each said.", said());
+        let mut post = get("CREATE a contentInstance in each member", "The response from each member.", said());
         post["requestBody"] = json!({"required": true, "content": content(&instances(), true)});
-        let all = get("The contentInstances of each member", "What each said.", said());
+        let all = get("RETRIEVE the contentInstances of each member", "The response from each member.", said());
         found.push(("contentInstances", json!({"get": all, "post": post})));
-        let latest = get("The latest contentInstance of each member", "What each said.", said());
+        let latest = get("RETRIEVE the latest contentInstance of each member", "The response from each member.", said());
         found.push(("contentInstances/latest", json!({"get": latest})));
     }
     let named = |(below, mut item): (&str, Json)| {
@@ -119,7 +122,7 @@ fn path_of(path: &str) -> String {
     if path.is_empty() { "/".to_owned() } else { path.to_owned() }
 }
 
-/// Adds a type at a path, and everything below it; `above` has the types on the way.
+/// Adds a type and its descendants at a path. `above` holds the ancestor types.
 fn walk(tree: &mut Tree, path: &str, resource_type: ResourceType, above: &mut Vec<ResourceType>) {
     tree.entry(path.to_owned()).or_default().insert(resource_type);
     if above.contains(&resource_type) {
@@ -167,7 +170,7 @@ fn walk_into(
     above.pop();
 }
 
-/// Returns the types that a row holds; a type that specialises another is described by that one.
+/// Returns the types that a row holds. A specialized type is described by its base type.
 fn members(row: &'static ChildDef) -> impl Iterator<Item = ResourceType> {
     row.holds
         .iter()
@@ -302,10 +305,10 @@ fn content(schemas: &[String], raw: bool) -> Json {
     };
     let mut content = json!({
         "application/json": {"schema": schema},
-        "application/xml": {"schema": {"type": "string", "description": "by the XML schemas of TS 102 921 V2.1.1"}},
+        "application/xml": {"schema": {"type": "string", "description": "XML that conforms to the TS 102 921 V2.1.1 schemas."}},
     });
     if raw {
-        content["*/*"] = json!({"schema": {"description": "the content alone"}});
+        content["*/*"] = json!({"schema": {"description": "Raw content of any media type."}});
     }
     content
 }
@@ -332,17 +335,17 @@ fn responses_of(verb: &str, path: &str, types: &[&TypeDef]) -> Json {
             if created.is_empty() {
                 return answered(
                     "200",
-                    json!({"description": "What each said.", "content": content(&shown, false)}),
+                    json!({"description": "The response from each member.", "content": content(&shown, false)}),
                 );
             }
-            let location = json!({"Location": {"schema": {"type": "string"}, "description": "resourceURI"}});
+            let location = json!({"Location": {"schema": {"type": "string"}, "description": "The URI of the new resource (resourceURI)."}});
             (
                 "201",
-                json!({"description": "Created.", "headers": location, "content": content(&created, false)}),
+                json!({"description": "The resource was created.", "headers": location, "content": content(&created, false)}),
             )
         }
-        "delete" => ("204", json!({"description": "Deleted, with all below it."})),
-        "execute" => ("200", json!({"description": "Started."})),
+        "delete" => ("204", json!({"description": "The resource and all its descendants were deleted."})),
+        "execute" => ("200", json!({"description": "Execution has started."})),
         _ => (
             "200",
             json!({"description": "The resource.", "headers": stamped, "content": content(&shown, false)}),

@@ -1,4 +1,4 @@
-//! The address of a container's readings, which no table has.
+//! Describes a container's `readings` endpoint, which is not in the tables.
 
 use super::schemas::reference;
 use serde_json::{Value as Json, json};
@@ -7,36 +7,36 @@ const PARAMETERS: [(&str, &str, &str); 7] = [
     (
         "since",
         "string",
-        "measured at this time or later: 2026-12-23T12:00:00Z, 2026-12-23, or 7d for a week ago",
+        "Returns readings measured at or after this time. Accepts a timestamp (2026-12-23T12:00:00Z), a date (2026-12-23), or a duration before now (7d).",
     ),
-    ("until", "string", "measured before this time"),
-    ("newest", "integer", "at most so many, the newest first"),
-    ("name", "string", "only readings of this name"),
-    ("every", "string", "summaries for spans such as 15m, 1h, 1d or P1M"),
-    ("limit", "integer", "at most so many; the header Link has the address of the next ones"),
-    ("format", "string", "json, csv, jsonl, senml or excel"),
+    ("until", "string", "Returns readings measured before this time."),
+    ("newest", "integer", "Returns at most this many of the newest readings, newest first."),
+    ("name", "string", "Returns only readings with this name."),
+    ("every", "string", "Aggregates readings over intervals of this length, such as 15m, 1h, 1d or P1M."),
+    ("limit", "integer", "Page size. The Link header points to the next page."),
+    ("format", "string", "Output format: json, csv, jsonl, senml or excel."),
 ];
 
-/// Returns what GET and POST do, without their responses for errors.
+/// Returns the GET and POST operations, without their error responses.
 pub(super) fn operations() -> [(&'static str, Json); 2] {
     let parameter = |(name, of, meaning): (&str, &str, &str)| json!({"name": name, "in": "query", "description": meaning, "schema": {"type": of}});
     let list = json!({"type": "array", "items": reference("Reading")});
     let get = json!({
-        "summary": "Readings in order of measurement",
+        "summary": "RETRIEVE readings, ordered by measurement time",
         "parameters": PARAMETERS.map(parameter),
-        "success": {"description": "All that were selected.", "content": {
+        "success": {"description": "The readings that match the query.", "content": {
             "application/json": {"schema": list},
             "text/csv": {"schema": {"type": "string"}},
         }},
     });
     let post = json!({
         "summary": "CREATE a contentInstance with readings",
-        "description": "Also takes single values, SenML, tables and the messages of many devices.",
+        "description": "Also accepts single values, SenML, CSV and the native message formats of many devices.",
         "requestBody": {"required": true, "content": {
             "application/json": {"schema": list},
-            "*/*": {"schema": {"description": "readings in another form"}},
+            "*/*": {"schema": {"description": "Readings in any other supported format."}},
         }},
-        "success": {"description": "Stored. 200: it was stored before.", "content": {
+        "success": {"description": "The readings were stored. A 200 response means that this batch was already stored.", "content": {
             "application/json": {"schema": reference("StoredReadings")},
         }},
     });
@@ -51,7 +51,7 @@ pub(super) fn schemas() -> [(&'static str, Json); 2] {
         "properties": {
             "time": time(),
             "name": {"type": "string"},
-            "value": {"description": "a number, a text or a boolean"},
+            "value": {"description": "A number, string or boolean."},
             "unit": {"type": "string"},
         },
     });
@@ -59,8 +59,8 @@ pub(super) fn schemas() -> [(&'static str, Json); 2] {
         "type": "object",
         "required": ["address", "readings"],
         "properties": {
-            "address": {"type": "string", "description": "of the contentInstance"},
-            "readings": {"type": "integer", "description": "how many were found"},
+            "address": {"type": "string", "description": "The address of the contentInstance that holds the batch."},
+            "readings": {"type": "integer", "description": "The number of readings found in the body."},
             "first": time(),
             "last": time(),
         },

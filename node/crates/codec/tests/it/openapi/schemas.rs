@@ -1,4 +1,4 @@
-//! JSON Schemas of representations: as answered, and as allowed in a CREATE and an UPDATE.
+//! JSON Schemas for representations in responses, CREATE requests and UPDATE requests.
 
 use super::readings;
 use banyan_model::{
@@ -53,7 +53,7 @@ pub(super) fn reference(schema: &str) -> Json {
     json!({"$ref": format!("#/components/schemas/{schema}")})
 }
 
-/// Returns the name of the schema for a type inside another.
+/// Returns the schema name for a type that is embedded in another.
 fn inline(resource_type: ResourceType) -> String {
     format!("{}.inline", resource_type.name())
 }
@@ -65,14 +65,14 @@ fn rooted(name: &str, inner: Json) -> Json {
 fn structure(def: &StructDef) -> Json {
     let whole =
         object(def.fields.iter().map(|field| (field, field.min > 0 && field.choice.is_empty())).collect());
-    // Text beside attributes is also accepted without the object.
+    // A struct with text and attributes may also be sent as a plain string.
     if def.fields.iter().any(|field| field.kind == FieldKind::Text) {
         return json!({"anyOf": [{"type": "string"}, whole]});
     }
     whole
 }
 
-/// Returns the schema for fields, each with whether it is required.
+/// Returns the object schema for `fields`, given as (field, is required).
 fn object(fields: Vec<(&'static FieldDef, bool)>) -> Json {
     let mut properties = Map::new();
     let mut required = Vec::new();
@@ -103,7 +103,7 @@ fn object(fields: Vec<(&'static FieldDef, bool)>) -> Json {
     schema
 }
 
-/// Returns conditions that exclude two alternatives of one choice.
+/// Returns constraints that make the alternatives of a choice mutually exclusive.
 fn exclusions(fields: &[(&'static FieldDef, bool)]) -> Vec<Json> {
     let mut found = Vec::new();
     for (at, (field, _)) in fields.iter().enumerate() {
@@ -169,7 +169,7 @@ fn value(field: &FieldDef) -> Json {
             "allOf": [{"not": {"required": ["textContent", "binaryContent"]}}],
         }),
         Shape::Empty => json!({"type": "object", "maxProperties": 0}),
-        Shape::Any => json!({"description": "An element of any structure."}),
+        Shape::Any => json!({"description": "An element with arbitrary content."}),
         Shape::Enum(name) => {
             let values = tables::enum_def(name).map_or(&[][..], |def| def.values);
             json!({"type": "string", "enum": values.iter().map(|(value, _)| value).collect::<Vec<_>>()})

@@ -1,21 +1,22 @@
-//! Checks JSON by the schemas of the description.
+//! A minimal JSON Schema validator for the OpenAPI description.
 //!
-//! It knows the keywords that the description has, and panics at any other. A library for all of JSON Schema would need
-//! features of regex that the programs are built without, so that half of the dependencies would be compiled twice.
+//! The validator supports only the keywords that the description uses and panics on any other. A full JSON Schema
+//! library would need regex features that the binaries are built without, so half of the dependencies would be compiled
+//! twice.
 
 use serde_json::Value as Json;
 
-/// Checks `value` by a schema of `description`.
+/// Validates `value` against a schema in `description`.
 ///
 /// # Errors
-/// The first keyword that `value` does not keep, and where.
+/// The first keyword that `value` violates, and its location.
 pub(super) fn check(description: &Json, schema: &Json, value: &Json) -> Result<(), String> {
     let keywords = schema.as_object().expect("a schema is an object");
     for (keyword, rule) in keywords {
         let is_kept = match keyword.as_str() {
             "$ref" => {
                 let pointer = text(rule).strip_prefix('#').expect("a reference within the description");
-                check(description, description.pointer(pointer).expect("it leads somewhere"), value)?;
+                check(description, description.pointer(pointer).expect("the reference resolves"), value)?;
                 true
             }
             "type" => is_of_type(value, text(rule)),
@@ -42,12 +43,12 @@ pub(super) fn check(description: &Json, schema: &Json, value: &Json) -> Result<(
             "allOf" => list(rule).iter().all(|schema| check(description, schema, value).is_ok()),
             "anyOf" => list(rule).iter().any(|schema| check(description, schema, value).is_ok()),
             "not" => check(description, rule, value).is_err(),
-            // For readers: JSON Schema does not check them either.
+            // These are annotations, which JSON Schema does not validate either.
             "description" | "format" | "contentEncoding" => true,
             other => panic!("the keyword {other} is not checked"),
         };
         if !is_kept {
-            return Err(format!("{value} does not keep {keyword} {rule}"));
+            return Err(format!("{value} violates {keyword} {rule}"));
         }
     }
     Ok(())
