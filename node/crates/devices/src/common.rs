@@ -1,8 +1,8 @@
-//! What TR-069, OMA DM and LwM2M share.
+//! Code shared by TR-069, OMA DM and LwM2M.
 //!
-//! `login` and `registry` identify devices, and `sessions` holds the open sessions. `commands` and `results` connect a session to the
-//! commands in the tree; `writer`, `stored` and `typed` store what a device reports. `wake`, `located` and `hooks` run the jobs of
-//! nodes, and `trace` records messages for an operator.
+//! `login` and `registry` identify devices, and `sessions` holds the open sessions. `commands` and `results` connect a
+//! session to the commands in the tree; `writer`, `stored` and `typed` store what a device reports. `wake`, `located`
+//! and `hooks` run the jobs that nodes assign to the edge, and `trace` records messages for an operator.
 
 pub(crate) mod commands;
 pub(crate) mod hooks;
@@ -24,14 +24,14 @@ use banyan_program::clock;
 use bytes::Bytes;
 use http::{StatusCode, header};
 
-/// Retry-After for a session that cannot begin, in seconds.
+/// Retry-After for a session that cannot start, in seconds.
 const RETRY_AFTER: u32 = 30;
-/// Number of the change that gives a device its credentials for connection requests.
+/// Number of the change that sets a device's connection request credentials.
 pub(crate) const CREDENTIALS: u64 = 0;
 /// Prefix of the address of a device behind NAT, as stored in the tree.
 pub(crate) const DATAGRAM_SCHEME: &str = "udp://";
 
-/// Returns the changes that applications wait for.
+/// Returns the pending changes that applications requested.
 pub(crate) fn changes(state: &DeviceState) -> impl Iterator<Item = Change> {
     state.changes.iter().map(|ParameterChange { number, parameters, deleted, .. }| Change {
         number: *number,
@@ -50,7 +50,7 @@ pub(crate) fn additions(state: &DeviceState) -> Vec<Addition> {
     state.additions.iter().map(addition).collect()
 }
 
-/// Returns the seconds since 1970.
+/// Returns the Unix time in seconds.
 pub(crate) fn now() -> u64 {
     clock::since_1970().as_secs()
 }
@@ -61,7 +61,7 @@ pub(crate) fn plain(status: StatusCode, text: &str) -> Response {
     response
 }
 
-/// Refuses a session that cannot begin now.
+/// Rejects a session that cannot start now.
 pub(crate) fn try_later(why: &str) -> Response {
     let mut response = plain(StatusCode::SERVICE_UNAVAILABLE, why);
     response.headers_mut().insert(header::RETRY_AFTER, RETRY_AFTER.into());

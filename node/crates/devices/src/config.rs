@@ -1,4 +1,4 @@
-//! `[devices]`: listeners for devices that are managed by TR-069.
+//! `[devices]`: listeners for TR-069 and OMA DM devices.
 
 use banyan_coap::config::Coap;
 use banyan_edge_core::config::{ConfigError, CredentialEntry, SharedConfig};
@@ -20,51 +20,52 @@ use std::{
     sync::Arc,
 };
 
-/// Listeners for devices. A device logs in with a credential whose entity is its scl: with `user` and `password`, or with its
-/// certificate.
+/// Listeners for managed devices. A device authenticates with a credential whose entity is its scl: either `user` and
+/// `password`, or a certificate.
 #[derive(Clone, Debug, Default, Deserialize, Serialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct Devices {
     /// Listener for TR-069 over plain HTTP; usually port 7547. Default: none.
     pub listen: Option<SocketAddr>,
-    /// Listener for TR-069 over HTTPS; needs `[tls]`. Default: none.
+    /// Listener for TR-069 over HTTPS; requires `[tls]`. Default: none.
     pub listen_tls: Option<SocketAddr>,
-    /// UDP port for devices behind NAT: a STUN server, from which they are also asked for sessions; usually port 3478. Default:
-    /// none.
+    /// UDP listener for devices behind NAT, which serves STUN and sends connection requests; usually port 3478.
+    /// Default: none.
     pub listen_udp: Option<SocketAddr>,
-    /// Accepts the cipher suites of old devices on `listen_tls`, too: RSA key exchange, and CBC. Default false.
+    /// Also accepts legacy cipher suites (RSA key exchange and CBC) on `listen_tls`. Default false.
     pub old_suites: bool,
-    /// No HTTP proxy stands between the devices and this edge: a device that returns no cookie is known by its connection.
-    /// Behind a proxy it would get what is meant for another one. Default false.
+    /// Declares that there is no HTTP proxy between the devices and this edge, so that a device that returns no cookie
+    /// is identified by its connection. Behind a proxy, it would receive another device's messages. Default false.
     pub direct: bool,
-    /// User for connection requests to devices that keep credentials of their own; needs `wake_password`. Default: the edge
-    /// gives each device credentials.
+    /// User name for connection requests to devices that keep their own credentials; requires `wake_password`. Default:
+    /// the edge gives each device credentials.
     pub wake_user: Option<String>,
-    /// Password for connection requests to such devices.
+    /// Password for `wake_user`.
     #[serde(serialize_with = "settings_sample::hide")]
     pub wake_password: Option<String>,
-    /// Table with further parameters of devices that fill management objects (docs/device-management.md). Default: none.
+    /// CSV file that maps additional device parameters to management objects (docs/device-management.md). Default:
+    /// none.
     pub mapping: Option<PathBuf>,
-    /// Web hook that sends an SMS, for devices whose `remTriggerAddr` is a telephone number. Default: none.
+    /// Webhook that sends an SMS to devices whose `remTriggerAddr` is a telephone number. Default: none.
     pub wake_hook: Option<String>,
-    /// Web hook that knows where devices are, for locationContainers. Default: none.
+    /// Webhook that returns device positions for locationContainers. Default: none.
     pub location_hook: Option<String>,
-    /// Bearer token for both hooks. Default: none.
+    /// Bearer token for both webhooks. Default: none.
     #[serde(serialize_with = "settings_sample::hide")]
     pub hook_token: Option<String>,
 }
 
-/// The web hooks. Their addresses come from the settings, so `egress.reach` does not bound them.
+/// The webhook URLs. They come from the settings, so `egress.reach` does not restrict them.
 pub(crate) struct HookAddresses {
     /// Sends an SMS.
     pub(crate) wake: Option<Uri>,
-    /// Knows positions.
+    /// Returns device positions.
     pub(crate) position: Option<Uri>,
     /// Value of `Authorization`.
     pub(crate) authorization: Option<HeaderValue>,
 }
 
-/// Credentials of devices, with the entities that they prove.
+/// Device credentials, with the entities that they authenticate.
 #[derive(Default)]
 pub(crate) struct DeviceLogins {
     /// Passwords and entities by user.
@@ -73,12 +74,13 @@ pub(crate) struct DeviceLogins {
     pub(crate) fingerprints: HashMap<[u8; 32], String>,
     /// Entities by the commonName of a certificate.
     names: HashMap<String, String>,
-    /// Entities of names that begin and end in the same way. The `*` in an entity stands for the rest.
+    /// Prefix, suffix and entity of each commonName pattern. The text between prefix and suffix replaces the `*` in the
+    /// entity.
     patterns: Vec<(String, String, String)>,
 }
 
 impl DeviceLogins {
-    /// Returns the credentials that devices may have.
+    /// Collects the credentials that devices can use.
     pub(crate) fn of(config: &SharedConfig) -> DeviceLogins {
         let further = config.further.iter().flat_map(|further| &further.credentials);
         let mut logins = DeviceLogins::default();
@@ -112,25 +114,25 @@ impl DeviceLogins {
                     None => drop(self.names.insert(subject.clone(), entity)),
                 },
             },
-            // A token is no credential of devices.
+            // Devices cannot authenticate with tokens.
             _ => {}
         }
     }
 }
 
-/// Returns the LwM2M resources, including those in the table `coap.resources`.
+/// Returns the LwM2M resource definitions, including those in the CSV file `coap.resources`.
 pub fn read_resources(settings: &Coap) -> Result<Arc<Resources>, ConfigError> {
     let Some(file) = &settings.resources else { return Ok(Arc::default()) };
     read_table(file, |text| Resources::default().with(text)).map(Arc::new)
 }
 
-/// Reads a table of the operator.
+/// Reads and parses a CSV file that the operator provides.
 fn read_table<T, E: std::error::Error + 'static>(
     file: &Path,
     parse: impl FnOnce(&str) -> Result<T, E>,
 ) -> Result<T, ConfigError> {
     let octets = fs::read(file).map_err(|error| wrong_table(file, &error.to_string()))?;
-    let text = String::from_utf8(octets).map_err(|_| wrong_table(file, "not UTF-8"))?;
+    let text = String::from_utf8(octets).map_err(|_| wrong_table(file, "the file is not valid UTF-8"))?;
     parse(&text).map_err(|error| wrong_table(file, &with_causes(&error)))
 }
 
@@ -143,7 +145,7 @@ impl Devices {
         self.listen.or(self.listen_tls).is_some()
     }
 
-    /// Returns the table of parameters, with the operator's.
+    /// Returns the built-in parameter mapping, extended with the rows of `devices.mapping`.
     pub fn read_mapping(&self) -> Result<Arc<Mapping>, ConfigError> {
         let Some(file) = &self.mapping else { return Ok(Arc::default()) };
         let mapping = read_table(file, |text| Mapping::default().with(text))?;
@@ -171,14 +173,14 @@ impl Devices {
         let uri = |setting, hook: &Option<String>| match hook.as_ref().map(|hook| hook.parse::<Uri>()) {
             None => Ok(None),
             Some(Ok(uri)) if matches!(uri.scheme_str(), Some("http" | "https")) => Ok(Some(uri)),
-            Some(_) => Err(ConfigError::Setting { setting, why: "must be an address that begins with http" }),
+            Some(_) => Err(ConfigError::Setting { setting, why: "must be an http:// or https:// URL" }),
         };
         let authorization = self.hook_token.as_ref().map(|token| {
             let mut header = HeaderValue::try_from(format!("Bearer {token}"))?;
             header.set_sensitive(true);
             Ok::<_, http::header::InvalidHeaderValue>(header)
         });
-        let why = "has characters that no header can have";
+        let why = "contains characters that are not valid in an HTTP header";
         Ok(HookAddresses {
             wake: uri("devices.wake_hook", &self.wake_hook)?,
             position: uri("devices.location_hook", &self.location_hook)?,
@@ -193,26 +195,26 @@ impl Devices {
         self.hooks()?;
         let wrong = |setting, why| Err(ConfigError::Setting { setting, why });
         if self.listen_tls.is_some() && config.tls.is_none() {
-            return wrong("devices.listen_tls", "[tls] must be set, too");
+            return wrong("devices.listen_tls", "requires the [tls] section");
         }
         if self.listen.is_some_and(|address| address.ip().is_unspecified()) && !config.plaintext_anywhere {
             let why =
-                "plain HTTP on every address of the machine: name one, or set plaintext_anywhere = true";
+                "would serve plain HTTP on all interfaces; specify one address, or set plaintext_anywhere = true";
             return wrong("devices.listen", why);
         }
         if self.listen_udp.is_some() && !self.listens() {
-            return wrong("devices.listen_udp", "needs devices.listen or devices.listen_tls, too");
+            return wrong("devices.listen_udp", "requires devices.listen or devices.listen_tls");
         }
         if self.wake_user.is_some() != self.wake_password.is_some() {
-            return wrong("devices.wake_user", "wake_user and wake_password belong together");
+            return wrong("devices.wake_user", "wake_user and wake_password must be set together");
         }
         let logins = if self.listens() { DeviceLogins::of(config) } else { DeviceLogins::default() };
         if logins.patterns.iter().any(|(_, _, entity)| !entity.contains('*')) {
-            let why = "a certificate with * stands for many devices: entity needs a *, too, for the same part of the name";
+            let why = "a certificate name with * matches many devices, so entity must also contain a * for the matched part";
             return wrong("credentials", why);
         }
         if logins.users.values().any(|(_, entity)| entity.contains("/scls/*")) {
-            let why = "entity: /scls/* is for certificates only: with a shared password a device could act for another";
+            let why = "entity: /scls/* is allowed only with certificates, because a shared password would let one device impersonate another";
             return wrong("credentials", why);
         }
         Ok(())
@@ -224,12 +226,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_table_names_types_and_attributes_that_there_are() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+    fn a_mapping_must_name_existing_types_and_attributes() {
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let file = folder.path().join("devices.csv");
         let read = |row: &str| {
             fs::write(&file, format!("type,attribute,parameter\n{row}\n"))
-                .expect("the folder can be written");
+                .expect("the directory is writable");
             let devices = Devices { mapping: Some(file.clone()), ..Devices::default() };
             devices.read_mapping().map(drop).map_err(|error| with_causes(&error))
         };

@@ -1,8 +1,8 @@
 //! Device management for an edge: TR-069, OMA DM and LwM2M (docs/device-management.md).
 //!
-//! [`config`] is the section `[devices]`. `server` has the HTTP listeners that `tr069` and `oma_dm` share; `lwm2m` uses those of
-//! CoAP. `common` logs devices in and connects their sessions to the resource tree, and `metrics` counts them. The message formats,
-//! without I/O, are in `banyan-management`.
+//! [`config`] defines the `[devices]` section. `server` has the HTTP listeners that `tr069` and `oma_dm` share; `lwm2m`
+//! uses the CoAP listeners. `common` authenticates devices and connects their sessions to the resource tree, and
+//! `metrics` counts them. The message formats, without I/O, are in `banyan-management`.
 //!
 //! This crate is internal: only the paths that `banyan-edge` re-exports are covered by the compatibility promise.
 

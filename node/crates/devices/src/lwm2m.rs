@@ -1,8 +1,9 @@
-//! Devices that are managed by LwM2M, on the listeners of CoAP (docs/lwm2m.md).
+//! The LwM2M server, which runs on the CoAP listeners (docs/lwm2m.md).
 //!
-//! A registration stands in the tree, so every edge knows it (`registrations`). The edge that a device has spoken to last has the
-//! way to it, and gives it the tasks that wait in the tree (`session`, `commands`). Its values go into containers (`values`).
-//! Silence is no failure: the device sleeps, and its tasks wait for its next message.
+//! Registrations are stored in the tree, so every edge knows them (`registrations`). Only the edge that a device
+//! contacted last can reach it, and that edge sends it the tasks queued in the tree (`session`, `commands`). Reported
+//! values are stored in containers (`values`). A missing response is not a failure: the device is asleep, and its tasks
+//! wait for its next message.
 
 mod bootstrap;
 mod commands;
@@ -38,17 +39,17 @@ use tokio::{sync::Semaphore, time::Instant};
 use tokio_util::sync::CancellationToken;
 use values::Observation;
 
-/// Limit of devices whose way is known here; a further one takes the place of the one that has been silent longest.
+/// Maximum number of devices that this edge tracks. The least recently active device is evicted first.
 const DEVICES_MAX: NonZeroUsize = NonZeroUsize::new(200_000).expect("more than 0");
 const OBSERVATIONS_MAX: NonZeroUsize = NonZeroUsize::new(5 * DEVICES_MAX.get()).expect("more than 0");
-/// Limit of devices that get their tasks at once. Further ones wait, and new ones repeat their registration.
+/// Maximum number of concurrent sessions. Further sessions wait, and new devices must retransmit their registration.
 const SESSIONS_MAX: usize = 2_000;
-/// Limit for what a device answers.
+/// Maximum size of a device's response.
 const ANSWER_BYTES_MAX: usize = 256 << 10;
-/// Time limit for an answer: three transmissions, and a radio that wakes up.
+/// Response timeout, which allows for three transmissions and for a radio to wake up.
 const ANSWER_WITHIN: Duration = Duration::from_secs(20);
 
-/// The management server for devices of LwM2M.
+/// The LwM2M management server.
 pub(crate) struct LwM2m {
     client: Client,
     guard: Arc<Guard>,
@@ -57,7 +58,7 @@ pub(crate) struct LwM2m {
     writer: Arc<Writer>,
     resources: Arc<Resources>,
     metrics: Arc<DeviceMetrics>,
-    /// Fetches firmware for devices that cannot.
+    /// Downloads firmware for devices that cannot download it themselves.
     files: HttpClient,
     budget: Budget,
     limits: TransferLimits,
@@ -65,7 +66,7 @@ pub(crate) struct LwM2m {
     awake: Duration,
     /// True if devices need no key.
     is_open: bool,
-    /// The addresses of the listeners without and with DTLS, as devices reach them.
+    /// The URIs at which devices reach the plain UDP listener and the DTLS listener.
     plain_uri: Option<String>,
     secure_uri: Option<String>,
     permits: Semaphore,
@@ -75,15 +76,15 @@ pub(crate) struct LwM2m {
 
 struct Memory {
     devices: LruCache<Path, Arc<Device>>,
-    /// The devices without a key, by their last address.
+    /// Devices without a key, keyed by their last address.
     addresses: LruCache<SocketAddr, Path>,
-    /// By their tokens.
+    /// Observations, keyed by token.
     observations: LruCache<[u8; 8], Observation>,
 }
 
-/// A device that has spoken to this edge.
+/// A device that has contacted this edge.
 struct Device {
-    /// Its scl or attachedDevice.
+    /// The device's scl or attachedDevice.
     path: Path,
     contact: Mutex<Contact>,
 }
@@ -92,17 +93,17 @@ struct Contact {
     link: Link,
     last_heard: Instant,
     registration: Registration,
-    /// The work that waits for it beside the tasks in the tree.
+    /// Pending work other than the tasks in the tree.
     needs: Needs,
-    /// The tokens of its observations.
+    /// The tokens of the device's observations.
     tokens: Vec<[u8; 8]>,
-    /// True if the tree may have tasks that it has not got.
+    /// True if the tree may have tasks that the device has not received.
     has_tasks: bool,
     is_in_session: bool,
 }
 
 impl LwM2m {
-    /// Creates the server behind the ports for plain UDP and for DTLS.
+    /// Creates the server for the given plain UDP and DTLS ports.
     fn new(
         setup: &LwM2mSetup,
         edge: &EdgeContext,
@@ -148,7 +149,7 @@ impl LwM2m {
         })
     }
 
-    /// Answers a request. `entity`: what its key or its address has proved.
+    /// Responds to a request. `entity` is the identity that the device's key or address authenticated.
     pub(crate) async fn answer(
         self: &Arc<Self>,
         request: Message,
@@ -163,22 +164,22 @@ impl LwM2m {
         }
         let result = match (request.code, &path[..]) {
             (Code::POST, ["rd"]) => self.register(&request, link, entity).await,
-            // The drafts had PUT.
+            // The LwM2M drafts used PUT.
             (Code::POST | Code::PUT, ["rd", id]) => self.update(id, &request, link, entity).await,
             (Code::DELETE, ["rd", id]) => self.deregister(id, link, entity).await,
             (Code::POST, ["bs"]) => Ok(self.bootstrap(&request, link, entity)),
             (Code::POST, ["dp"]) => self.take_values(&request, link, entity).await,
-            _ => Ok(Message::diagnostic(Code::METHOD_NOT_ALLOWED, "LwM2M has POST to rd, bs and dp").into()),
+            _ => Ok(Message::diagnostic(Code::METHOD_NOT_ALLOWED, "method not allowed; use POST on /rd, /bs or /dp").into()),
         };
-        // Many devices give up after an error, and all repeat a message without an answer.
+        // Drop the request on failure: many devices give up after an error response, but all of them retransmit.
         result
             .inspect_err(
-                |why| tracing::warn!(source = %link.address(), why, "a device has to repeat its request"),
+                |why| tracing::warn!(source = %link.address(), why, "dropped an LwM2M request; the device must retransmit it"),
             )
             .ok()
     }
 
-    /// Returns the device that a request without a key speaks for, at an open edge.
+    /// Returns the device that a request without a key claims to be, in open mode.
     fn claimed_entity(&self, path: &[&str], request: &Message, link: &Link) -> Option<Entity> {
         let device = match path {
             ["rd", id] => self.device_of(id, None).ok()?,
@@ -198,7 +199,7 @@ impl LwM2m {
             && entity.is_none_or(|entity| self.guard.count_entity(&self.scl, entity).is_ok())
     }
 
-    /// Gives a device the tasks that wait for it, if its way is known here and it listens.
+    /// Sends a device its pending tasks, if this edge can reach it and it is awake.
     pub(crate) fn wake(self: &Arc<Self>, job: u64, scl: &str) -> Delivery {
         let device = Path::parse(scl).and_then(|path| self.memory.lock().devices.peek(&path).cloned());
         let Some(device) = device.filter(|device| !device.contact.lock().link.is_closed()) else {
@@ -212,18 +213,18 @@ impl LwM2m {
         };
         if sleeps {
             self.metrics.wakes.unanswered.inc();
-            // It may have woken up at another edge.
+            // The device may have woken up and contacted another edge.
             return Delivery::elsewhere(job);
         }
         self.metrics.wakes.confirmed.inc();
         self.begin_session(device);
         let mut delivery = Delivery::answered(job, http::StatusCode::OK);
-        // So the node asks all edges the next time, too: the device may have gone to another one.
+        // Make the node try all edges again next time, because the device may have moved to another one.
         delivery.result.is_elsewhere = true;
         delivery
     }
 
-    /// Records a message of a device, and returns the device.
+    /// Records a message from a device, and returns the device.
     fn hear(&self, path: Path, link: &Link, registration: Registration) -> Arc<Device> {
         let mut memory = self.memory.lock();
         if link.owner().is_none() {
@@ -244,7 +245,7 @@ impl LwM2m {
         let device = Arc::clone(memory.devices.get_or_insert(path.clone(), new));
         drop(memory);
         let mut contact = device.contact.lock();
-        // A new session, like a new edge, does not have the observations of the old one.
+        // Observations do not carry over to a new DTLS session or to another edge.
         let is_new_session = contact.link.session() != link.session();
         contact.needs.observations |= is_new_session || contact.registration.objects != registration.objects;
         let older = std::mem::replace(&mut contact.link, link.clone());
@@ -258,7 +259,7 @@ impl LwM2m {
         device
     }
 
-    /// Returns an answer after which the device gets its tasks.
+    /// Returns a response that starts a session once it has been sent.
     fn then_session(self: &Arc<Self>, message: Message, device: Arc<Device>) -> Answer {
         let server = Arc::clone(self);
         Answer { message, on_sent: Some(Box::new(move || server.begin_session(device))) }
@@ -283,7 +284,7 @@ impl LwM2m {
 }
 
 impl Device {
-    /// Returns the needs for another session, if something has happened since the last one began.
+    /// Returns the work for another session, if anything has happened since the last one started.
     fn next_session(&self) -> Option<Needs> {
         let mut contact = self.contact.lock();
         contact.is_in_session = std::mem::take(&mut contact.has_tasks);

@@ -25,7 +25,7 @@ counters! {
         refused = "refused",
         /// A message with values was stored.
         values = "values",
-        /// A device did not answer; its tasks wait.
+        /// A device did not respond, so its tasks stay queued.
         silent = "silent",
     }
 }
@@ -42,7 +42,7 @@ counters! {
 }
 
 counters! {
-    /// Requests to managed devices to open a session, by result.
+    /// Connection requests to managed devices, by result.
     pub(crate) struct Wakes {
         confirmed = "confirmed",
         refused = "refused",
@@ -51,7 +51,7 @@ counters! {
 }
 
 counters! {
-    /// Commands of managed devices that have ended, by result.
+    /// Finished commands of managed devices, by result.
     pub(crate) struct CommandCounters {
         done = "done",
         failed = "failed",
@@ -59,7 +59,7 @@ counters! {
 }
 
 counters! {
-    /// Questions to the operator's location server, by result.
+    /// Queries to the operator's location server, by result.
     pub(crate) struct Positions {
         found = "found",
         unknown = "unknown",
@@ -84,19 +84,19 @@ impl ProtocolMetrics for DeviceMetrics {
         )?;
         page.counts(
             "edge_device_wakes",
-            "Requests to managed devices to open a session, by result.",
+            "Connection requests to managed devices, by result.",
             "result",
             self.wakes.all(),
         )?;
         page.counts(
             "edge_device_commands",
-            "Commands of managed devices that have ended, by result.",
+            "Finished commands of managed devices, by result.",
             "result",
             self.commands.all(),
         )?;
         page.counts(
             "edge_device_positions",
-            "Questions to the operator's location server, by result.",
+            "Queries to the operator's location server, by result.",
             "result",
             self.positions.all(),
         )?;

@@ -1,11 +1,11 @@
-//! Devices that are managed by OMA DM, on the listeners of TR-069: their messages differ in the content type.
+//! The OMA DM server. It shares the TR-069 listeners, where the content type distinguishes the protocols.
 //!
-//! A device's user is its id (`./DevInfo/DevId`). The server logs in at the device with the same password. Commands wait in the
-//! tree as for TR-069, and are marked there before they are sent.
+//! A device's user name is its id (`./DevInfo/DevId`). The server authenticates to the device with the same password.
+//! As with TR-069, commands are queued in the tree and marked there before they are sent.
 //!
-//! Only the first message has to prove who sends it. The reply names an address with a secret number for the further ones, so
-//! nobody else can go on with the session. A device that ignores it is known by its connection, if that is its own: an HTTP proxy
-//! sends the messages of many devices over one.
+//! Only the first message must be authenticated. The reply specifies a URI with a secret session number for the
+//! following messages, so that no other client can continue the session. A device that ignores this URI is identified
+//! by its connection, but only if there is no HTTP proxy, which would multiplex many devices over one connection.
 
 use crate::{
     common::{
@@ -37,21 +37,23 @@ use std::{
 };
 use tracing::{info, warn};
 
-/// Beginning of the content types of OMA DM.
+/// Prefix of the OMA DM content types.
 const MEDIA_TYPES: &str = "application/vnd.syncml";
-/// Name of the server at devices.
+/// The server's identifier on devices.
 pub(crate) const SERVER_ID: &str = "banyan";
 const HMAC: &str = "x-syncml-hmac";
-/// Limit of open sessions.
+/// Maximum number of open sessions.
 const SESSIONS_MAX: usize = 10_000;
-/// Limit of remembered nonces. A device whose nonce was evicted demands another login, which costs one message.
+/// Maximum number of cached nonces. A device whose nonce was evicted challenges the server again, which costs one
+/// message.
 const NONCES_MAX: NonZeroUsize = NonZeroUsize::new(100_000).expect("more than 0");
-/// Limit of messages in a row without a login. A device needs no more than two to learn the nonce; some try for ever.
+/// Maximum number of consecutive unauthenticated messages. A device needs at most two to learn the nonce, but some
+/// retry forever.
 const LOGINS_MAX: u32 = 4;
-/// Silence after which a session may be forgotten.
+/// Idle time after which a session may be evicted.
 const SILENCE: Duration = Duration::from_secs(300);
 
-/// Name of a session's number in its address.
+/// Name of the query parameter that carries the session number.
 const NUMBER: &str = "session";
 
 /// The open sessions.
@@ -59,7 +61,7 @@ pub(crate) struct DmSessions {
     open: Mutex<OpenSessions>,
     /// The nonces that devices expect next.
     nonces: Mutex<LruCache<String, String>>,
-    /// True if no proxy is in front.
+    /// True if there is no HTTP proxy.
     is_direct: bool,
 }
 
@@ -71,14 +73,14 @@ impl From<&config::Devices> for DmSessions {
 }
 
 impl DmSessions {
-    /// Returns true if this is the address of a session whose device has logged in.
+    /// Returns true if the URI refers to an authenticated session.
     pub(crate) fn has(&self, uri: &Uri) -> bool {
         let Some(Some(number)) = number_in(uri) else { return false };
         self.open.lock().by_number.get(&number).is_some_and(|open| open.authenticated.is_some())
     }
 }
 
-/// Returns the number of the session in an address; `Some(None)` if it is malformed.
+/// Returns the session number in a URI; `Some(None)` if it is malformed.
 fn number_in(uri: &Uri) -> Option<Option<u64>> {
     let mut pairs = uri.query()?.split('&').filter_map(|pair| pair.split_once('='));
     pairs.find(|(name, _)| *name == NUMBER).map(|(_, number)| u64::from_str_radix(number, 16).ok())
@@ -87,12 +89,12 @@ fn number_in(uri: &Uri) -> Option<Option<u64>> {
 #[derive(Default)]
 struct OpenSessions {
     by_number: HashMap<u64, OpenSession>,
-    /// Numbers of sessions by the connection of the latest message.
+    /// Session numbers, keyed by the connection of the latest message.
     connections: HashMap<SocketAddr, u64>,
 }
 
 impl OpenSessions {
-    /// Takes the session that a request belongs to. `connection`: if only one device has it.
+    /// Removes and returns the session of a request. `connection` is set only if it identifies a single device.
     fn take(&mut self, uri: &Uri, connection: Option<SocketAddr>) -> Option<OpenSession> {
         let number = match number_in(uri) {
             Some(number) => number?,
@@ -101,7 +103,7 @@ impl OpenSessions {
         self.remove(number)
     }
 
-    /// Returns true if a device answers in its session without the address that it was given for that.
+    /// Returns true if a device continues its session without using the session URI that it was given.
     fn is_lost(&self, request: &Request, connection: SocketAddr) -> bool {
         let latest = self.connections.get(&connection).and_then(|number| self.by_number.get(number));
         let is_open = |open: &&OpenSession| open.is_repeated || open.session.is_logged_in();
@@ -129,8 +131,9 @@ impl OpenSessions {
         true
     }
 
-    /// Removes the silent sessions, all but the newest of each device, and the older half of those without a login. So neither
-    /// one device nor a client without a password can use up the limit. A device can repeat its login in a new session.
+    /// Evicts idle sessions, all but the newest session of each device, and the older half of the unauthenticated
+    /// sessions. This keeps a single device or a client without a password from exhausting the limit. An evicted device
+    /// can authenticate again in a new session.
     fn make_room(&mut self) {
         let mut sessions: Vec<&OpenSession> = self.by_number.values().collect();
         sessions.sort_unstable_by_key(|open| Reverse(open.last_used));
@@ -162,30 +165,30 @@ struct OpenSession {
     /// The device's id.
     user: String,
     device: Path,
-    /// The passwords that it may log in with; none if it is unknown.
+    /// The device's valid passwords; empty for an unknown device.
     passwords: Vec<(String, Authenticated)>,
-    /// The credential that it has logged in with.
+    /// The credential that the device authenticated with.
     authenticated: Option<Authenticated>,
-    /// True if operators know that its login was refused.
+    /// True if a failed authentication has already been logged and counted.
     is_refused: bool,
-    /// True if it took the place of a session that the device did not find again.
+    /// True if this session replaced one that the device failed to continue.
     is_repeated: bool,
-    /// The tree's part; `None` until the device has logged in.
+    /// The device's state in the tree and the work derived from it; `None` until the device has authenticated.
     work: Option<(DeviceState, Work)>,
-    /// Reports of before that.
+    /// Reports that have not been passed to `work` yet.
     early_reports: Vec<dm::Report>,
     trace: Trace,
     last_used: Instant,
 }
 
-/// Returns true for a message of OMA DM.
+/// Returns true for an OMA DM message.
 pub(crate) fn is_dm(headers: &HeaderMap) -> bool {
     let media_type = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
     media_type.is_some_and(|media_type| media_type.trim().to_ascii_lowercase().starts_with(MEDIA_TYPES))
 }
 
 impl Devices {
-    /// Answers a message of a device.
+    /// Responds to an OMA DM message.
     pub(crate) async fn answer_dm(&self, scl: &Scl, head: &Parts, body: &[u8], peer: &Peer) -> Response {
         let text = |name: &str| head.headers.get(name).and_then(|value| value.to_str().ok());
         let media_type = text(header::CONTENT_TYPE.as_str()).unwrap_or_default();
@@ -216,7 +219,8 @@ impl Devices {
                 let proved = self.proved_password(&user, &passwords, &request);
                 let (password, device) = match proved.as_ref().or(passwords.first()) {
                     Some((password, authenticated)) => (password.clone(), authenticated.device.clone()),
-                    // An unknown device gets a password that nobody knows, so that it learns nothing.
+                    // An unknown device gets a random password, so that the response does not reveal that it is
+                    // unknown.
                     None => (format!("{:032x}", rand::random::<u128>()), Path::default()),
                 };
                 let account = dm::Account {
@@ -259,7 +263,7 @@ impl Devices {
             if let Some((times, why)) = open.session.failed_logins() {
                 self.note_failed_login(&mut open, why);
                 if times >= LOGINS_MAX {
-                    return plain(StatusCode::FORBIDDEN, "this device cannot log in");
+                    return plain(StatusCode::FORBIDDEN, "authentication failed");
                 }
             }
             let reply = open.session.reply(Vec::new());
@@ -269,8 +273,8 @@ impl Devices {
             return *response;
         }
         if open.is_repeated {
-            // It would get the same questions for ever.
-            let why = "it ignores RespURI: devices.direct lets it in if there is no proxy";
+            // The device would otherwise receive the same commands forever.
+            let why = "the device ignores RespURI; set devices.direct if there is no proxy";
             self.note_failed_login(&mut open, why);
             return plain(StatusCode::FORBIDDEN, "send further messages to the address in RespURI");
         }
@@ -291,15 +295,15 @@ impl Devices {
                 self.send_reply(open, reply)
             }
             Err(why) => {
-                // Without an answer the device reports it again in its next session.
-                warn!(device = %open.device, why, "a session ends: the cluster did not answer");
+                // Without an acknowledgment, the device reports the result again in its next session.
+                warn!(device = %open.device, why, "aborted a device session: the cluster did not respond");
                 self.metrics.sessions.unstored.inc();
                 plain(StatusCode::SERVICE_UNAVAILABLE, "try again later")
             }
         }
     }
 
-    /// Returns the password that a message proves.
+    /// Returns the password that matches a message's credentials.
     fn proved_password(
         &self,
         user: &str,
@@ -311,11 +315,11 @@ impl Devices {
         passwords.iter().find(|(password, _)| is_proved(password)).cloned()
     }
 
-    /// Checks that the credential of a device that has logged in is still valid, and counts its message. `proved`: the
-    /// credential of this message, if the device logs in with it.
+    /// Checks that the credential of an authenticated device is still valid, and counts the message against its rate
+    /// limits. `proved` is the credential in this message, if the device authenticates with it.
     ///
     /// # Errors
-    /// The response that ends the session.
+    /// Returns the response that closes the session.
     async fn check_credential(
         &self,
         scl: &Scl,
@@ -341,7 +345,7 @@ impl Devices {
         Ok(())
     }
 
-    /// Tells operators that a device cannot log in. An unknown one has been told of already.
+    /// Reports a failed authentication to operators. An unknown device has been reported already.
     fn note_failed_login(&self, open: &mut OpenSession, why: &str) {
         if open.device.segments().is_empty() {
             return;
@@ -349,18 +353,18 @@ impl Devices {
         self.metrics.strangers.add(&dm_device(&open.user), &open.user, open.connection, why);
         if !std::mem::replace(&mut open.is_refused, true) {
             self.metrics.sessions.refused.inc();
-            warn!(user = open.user, source = %open.connection, why, "the login of a device was refused");
+            warn!(user = open.user, source = %open.connection, why, "device authentication failed");
         }
     }
 
-    /// Takes the reports of a device and returns the commands for it.
+    /// Processes the device's reports and returns its next commands.
     async fn next_commands(&self, scl: &Scl, open: &mut OpenSession) -> Result<Vec<dm::Command>, String> {
         let (state, work) = match &mut open.work {
             Some(work) => work,
             none => {
                 let state = self.client.device(&open.device.child("mgmtObjs"), self.deadline()).await;
                 let mut state = state.map_err(|error| error.to_string())?;
-                info!(device = %open.device, "a device has logged in by OMA DM");
+                info!(device = %open.device, "OMA DM device authenticated");
                 self.metrics.strangers.remove(&dm_device(&open.user), open.connection);
                 open.trace = Trace::take(&mut state.changes);
                 let plan = SessionPlan {
@@ -394,7 +398,7 @@ impl Devices {
         }
     }
 
-    /// Writes what the device has said.
+    /// Stores the data that the device reported.
     async fn end_dm(&self, scl: &Scl, open: &OpenSession) {
         let Some((state, work)) = &open.work else { return };
         let parameters = state.objects.iter().map(|object| {
@@ -422,7 +426,7 @@ impl Devices {
             open.last_used = Instant::now();
             if !self.dm.open.lock().put(open) {
                 self.metrics.sessions.full.inc();
-                return plain(StatusCode::SERVICE_UNAVAILABLE, "too many devices at once");
+                return plain(StatusCode::SERVICE_UNAVAILABLE, "too many concurrent device sessions");
             }
         }
         let mut response = Response::new(bytes::Bytes::from(reply.body).into());
@@ -441,7 +445,7 @@ mod tests {
     use crate::common::login::Proof;
     use banyan_management::login::Nonces;
 
-    /// Returns a session in which this device has logged in, or nobody has.
+    /// Returns a session that is authenticated as this device, or unauthenticated for `None`.
     fn session(number: u64, device: Option<&str>) -> OpenSession {
         let message = "<SyncML><SyncHdr><VerProto>DM/1.2</VerProto><MsgID>1</MsgID><Source><LocURI>a</LocURI></Source>\
             </SyncHdr><SyncBody><Final/></SyncBody></SyncML>";

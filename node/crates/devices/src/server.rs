@@ -44,13 +44,13 @@ pub struct DeviceListeners {
     mapping: Arc<Mapping>,
     plain: Option<Port>,
     tls: Option<Port>,
-    /// `None` if no devices are managed.
+    /// `None` if no device listener is configured.
     datagrams: Option<Arc<DatagramPort>>,
     hooks: Option<Arc<Hooks>>,
     accounts: Option<Accounts>,
 }
 
-/// Accounts of the devices that this edge takes.
+/// The accounts of the devices that this edge accepts.
 struct Accounts {
     registry: Arc<Registry>,
     logins: Arc<Logins>,
@@ -89,7 +89,7 @@ impl DeviceListeners {
         })
     }
 
-    /// Returns LwM2M for the CoAP listeners with these settings.
+    /// Returns the LwM2M server for the CoAP listeners with these settings.
     pub fn lwm2m(&self, settings: &Coap, resources: Arc<Resources>) -> Arc<dyn Management> {
         Arc::new(LwM2mSetup { settings: settings.clone(), resources, metrics: Arc::clone(&self.metrics) })
     }
@@ -137,7 +137,7 @@ impl Inbound for DeviceListeners {
         let without_tls: Arc<dyn Channel> = Arc::new(Plain);
         for (port, channel) in [(self.plain.take(), Some(without_tls)), (self.tls.take(), with_tls)] {
             let (Some(port), Some(channel)) = (port, channel) else { continue };
-            info!(address = %port.address, "{} takes managed devices", port.setting);
+            info!(address = %port.address, "listening for managed devices on {}", port.setting);
             edge.serve(port, channel, Arc::clone(&manager), tasks);
         }
         self.accounts = Some(Accounts { registry, logins });
@@ -173,7 +173,7 @@ impl Inbound for DeviceListeners {
     }
 }
 
-/// Returns the channel for devices with old cipher suites, if it is wanted.
+/// Returns the TLS channel with legacy cipher suites, if they are enabled.
 fn old_suites(config: &SharedConfig, is_wanted: bool) -> Result<Option<Arc<dyn Channel>>, ConfigError> {
     let Some(files) = config.tls.as_ref().filter(|_| is_wanted) else { return Ok(None) };
     let keys = KeyFiles { certificate: files.certificate.clone(), key: files.key.clone() };

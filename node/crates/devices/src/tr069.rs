@@ -1,11 +1,12 @@
-//! Devices that are managed by TR-069: logs them in, carries their sessions, writes what they say of themselves into the
-//! tree, and gives them the commands that wait for them there.
+//! The TR-069 server. It authenticates devices, runs their sessions, writes their reports to the tree, and sends them
+//! the commands queued there.
 //!
-//! A session lives at the edge that it began at, from one request to the next. What must outlive it stands in the tree: a
-//! command is STARTED there before it is sent, and FINISHED before the device's report is confirmed. A device belongs to the
-//! scl that its credential names; it can never write into another one.
+//! A session exists only on the edge where it started. State that must outlive it is stored in the tree: a command is
+//! marked STARTED before it is sent, and FINISHED before the device's report is acknowledged. A device belongs to the
+//! scl that its credential names and can never write to another one.
 //!
-//! An answer that cannot be read does not end a session: otherwise one large parameter would keep all commands from its device.
+//! An unreadable response does not abort a session, because one large parameter would otherwise block all commands to
+//! the device.
 
 pub(crate) mod datagrams;
 mod news;
@@ -36,11 +37,11 @@ use http::{HeaderValue, StatusCode, header, request::Parts};
 use std::{mem, sync::Arc};
 use tracing::{info, warn};
 
-/// Beginning of the parameters for connection requests.
+/// Prefix of the connection request parameters.
 const CONNECTION_REQUESTS: &str = "ManagementServer.ConnectionRequest";
-/// Parameter with the address outside of a device behind NAT: `host:port`.
+/// Parameter with the public address of a device behind NAT: `host:port`.
 const PUBLIC_ADDRESS: &str = "ManagementServer.UDPConnectionRequestAddress";
-/// Parameters in every Inform, by the ends of their names.
+/// Name suffixes of the parameters that every Inform contains.
 const IN_EVERY_INFORM: [&str; 9] = [
     ".RootDataModelVersion",
     ".DeviceSummary",
@@ -54,7 +55,7 @@ const IN_EVERY_INFORM: [&str; 9] = [
 ];
 
 impl Devices {
-    /// Responds to a message of TR-069.
+    /// Responds to a TR-069 message.
     pub(crate) async fn answer_cwmp(&self, scl: &Scl, head: &Parts, body: &Bytes, peer: &Peer) -> Response {
         let text = intake::text_of(head, body);
         let envelope = if text.trim().is_empty() {
@@ -81,7 +82,7 @@ impl Devices {
         }
     }
 
-    /// Begins a session. An older one of the same device ends: the device has forgotten it.
+    /// Starts a session, and closes any older session that the same device has abandoned.
     async fn begin_session(
         &self,
         scl: &Scl,
@@ -93,7 +94,7 @@ impl Devices {
     ) -> Response {
         if self.writer.is_full() {
             self.metrics.sessions.full.inc();
-            return try_later("too many devices at once");
+            return try_later("too many concurrent device sessions");
         }
         let Authenticated { device, proof, is_new_password } =
             match self.logins.check(scl, head, inform, peer).await {
@@ -106,8 +107,8 @@ impl Devices {
         let mut state = match self.client.device(&device.child("mgmtObjs"), self.deadline()).await {
             Ok(state) => state,
             Err(error) => {
-                warn!(%device, %error, "a device has to wait: the cluster did not answer");
-                return try_later("the cluster did not answer");
+                warn!(%device, %error, "deferred a device session: the cluster did not respond");
+                return try_later("the cluster did not respond");
             }
         };
         let mut trace = Trace::take(&mut state.changes);
@@ -123,7 +124,7 @@ impl Devices {
             .map(|parameter| parameter.value.as_str());
         let describes =
             !is_routine(inform) || memory.as_ref().is_none_or(|memory| !memory.is_fresh(software));
-        // A device forgets it when it goes back to the settings of the factory.
+        // A factory reset clears the device's notification settings.
         let is_new = inform.events.iter().any(|event| event.code == "0 BOOTSTRAP");
         let is_notifying = !is_new && memory.as_ref().is_some_and(|memory| memory.is_notifying);
         let plan = SessionPlan {
@@ -153,18 +154,18 @@ impl Devices {
         let (session, answer) = Session::begin(envelope, inform, plan, now());
         let mut new = NewSession { device: device.clone(), proof, session, state, describes, trace };
         new.trace.add_sent(&answer);
-        // An answer confirms the events, so what they show is stored before it.
+        // The response acknowledges the events, so their outcomes must be stored first.
         let outcomes = new.session.take_outcomes();
         if let Err(why) = self.results.store_outcomes(scl, &device, &mut new.state, outcomes).await {
-            warn!(%device, why, "a device has to wait: the end of a command was not stored");
-            return try_later("the end of a command could not be stored");
+            warn!(%device, why, "deferred a device session: failed to store a command result");
+            return try_later("failed to store a command result");
         }
         let Some(cookie) = self.sessions.begin(new, peer.address) else {
             self.metrics.sessions.full.inc();
-            return try_later("too many devices at once");
+            return try_later("too many concurrent device sessions");
         };
         let events: Vec<&str> = inform.events.iter().map(|event| event.code.as_str()).collect();
-        info!(%device, events = events.join(", "), "a device informs");
+        info!(%device, events = events.join(", "), "received an Inform from a device");
         let mut response = message(answer);
         if let Ok(cookie) = HeaderValue::try_from(cookie) {
             response.headers_mut().insert(header::SET_COOKIE, cookie);
@@ -172,8 +173,8 @@ impl Devices {
         response
     }
 
-    /// Returns the credentials for connection requests that a device should have. It gets them whenever it starts, and when
-    /// it has a new password, from which they are derived.
+    /// Returns the change that sets a device's connection request credentials. They are set whenever the device boots,
+    /// and when it has a new password, from which they are derived.
     async fn credentials(&self, device: &Path, inform: &Inform, is_new_password: bool) -> Option<Change> {
         let starts = |event: &Event| matches!(event.code.as_str(), "0 BOOTSTRAP" | "1 BOOT");
         if !is_new_password && !inform.events.iter().any(starts) {
@@ -188,7 +189,7 @@ impl Devices {
         })
     }
 
-    /// Takes the session that a request belongs to. The session ends if its credential is no longer valid.
+    /// Removes and returns the session of a request. The session is closed if its credential is no longer valid.
     async fn session_of(&self, scl: &Scl, head: &Parts, peer: &Peer) -> Result<OpenSession, Box<Response>> {
         let open = self.take_session(scl, head, peer).await?;
         self.wait_for_turn(scl, &open.device).await;
@@ -207,11 +208,11 @@ impl Devices {
 
     pub(crate) fn record_revoked_session(&self, device: &Path) {
         self.metrics.sessions.refused.inc();
-        info!(%device, "a session ends: its credential is no longer valid");
+        info!(%device, "closed a device session: its credential is no longer valid");
     }
 
-    /// Takes the session that a request names. A device that returns no cookie can prove itself again. Its connection counts
-    /// only where an operator has said that no proxy shares it (decision 61).
+    /// Removes and returns the session that a request identifies. A device that returns no cookie can authenticate
+    /// again instead. The connection is used only if the operator has declared that there is no proxy (decision 61).
     async fn take_session(&self, scl: &Scl, head: &Parts, peer: &Peer) -> Result<OpenSession, Box<Response>> {
         let unknown = || Box::new(self.logins.challenge(false));
         let numbers = sessions::numbers(&head.headers);
@@ -229,13 +230,14 @@ impl Devices {
         }
         if let Some(id) = self.sessions.latest_on(peer.address) {
             let why =
-                "it returns neither the cookie nor its login: devices.direct lets it in if there is no proxy";
+                "the device sends neither the session cookie nor its credentials; set devices.direct if there is no proxy";
             strangers.challenge(&id, "", peer.address, why);
         }
         Err(unknown())
     }
 
-    /// Answers a message that cannot be read, and why. In a session the device gets the next question.
+    /// Responds to a message that is unreadable for the reason `why`. Within a session, the device receives the next
+    /// request.
     pub(crate) async fn skip_message(
         &self,
         scl: &Scl,
@@ -246,17 +248,17 @@ impl Devices {
     ) -> Response {
         match self.session_of(scl, head, peer).await {
             Ok(mut open) if open.session.is_asking() => {
-                warn!(device = %open.device, why, "an answer of a device is left out");
+                warn!(device = %open.device, why, "skipped an unreadable device response");
                 open.trace.add_received(why);
                 let step = open.session.skip(why);
                 return self.continue_session(scl, open, step).await;
             }
             Ok(open) => self.sessions.put_back(open),
-            // A device that has logged in may send more.
+            // Send the challenge, because an authenticated device may send larger messages.
             Err(response) if status == StatusCode::PAYLOAD_TOO_LARGE => return *response,
             Err(_) => {}
         }
-        warn!(source = %peer.address, why, "a message of a device was refused");
+        warn!(source = %peer.address, why, "rejected a device message");
         plain(status, why)
     }
 
@@ -265,10 +267,10 @@ impl Devices {
             let outcomes = open.session.take_outcomes();
             if let Err(why) = self.results.store_outcomes(scl, &open.device, &mut open.state, outcomes).await
             {
-                // Without an answer the device reports it again in its next session.
-                warn!(device = %open.device, why, "a session ends: the end of a command was not stored");
+                // Without an acknowledgment, the device reports the result again in its next session.
+                warn!(device = %open.device, why, "aborted a device session: failed to store a command result");
                 self.metrics.sessions.unstored.inc();
-                return plain(StatusCode::INTERNAL_SERVER_ERROR, "the result could not be stored");
+                return plain(StatusCode::INTERNAL_SERVER_ERROR, "failed to store the result");
             }
             step = match step {
                 Step::Send(text) => {
@@ -287,7 +289,7 @@ impl Devices {
         }
     }
 
-    /// Ends a session: writes what the device has said.
+    /// Closes a session and stores the data that the device reported.
     async fn end_session(&self, scl: &Scl, mut open: OpenSession) -> Response {
         open.trace.add_sent("");
         self.results.report_trace(&open.device, mem::take(&mut open.trace)).await;
@@ -299,7 +301,7 @@ impl Devices {
     }
 }
 
-/// Returns true if a device has nothing new to say of itself. It may have another address outside of its network.
+/// Returns true if an Inform indicates no change to the device, except possibly a new public address.
 fn is_routine(inform: &Inform) -> bool {
     let routine = ["2 PERIODIC", "3 SCHEDULED", "6 CONNECTION REQUEST", "M ScheduleInform"];
     let is_usual = |Parameter { name, .. }: &Parameter| {
@@ -324,7 +326,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_new_address_outside_is_no_reason_to_ask_for_everything() {
+    fn a_new_public_address_does_not_trigger_a_full_description() {
         let parameter = |name: &str| Parameter { name: format!("Device.{name}"), ..Parameter::default() };
         let inform = |codes: &[&str], names: &[&str]| Inform {
             events: codes.iter().map(|code| Event { code: (*code).to_owned(), key: String::new() }).collect(),

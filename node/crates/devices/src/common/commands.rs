@@ -1,7 +1,7 @@
-//! Commands of a device, between its session and the execInstances in the tree.
+//! Synchronizes the commands of a device session with the execInstances in the tree.
 //!
-//! A command is STARTED in the tree before it is sent, by an update that only one session can make. So no two sessions send
-//! it, whatever fails meanwhile.
+//! A command is marked STARTED in the tree before it is sent, with a conditional update that only one session can win.
+//! Two sessions therefore never send the same command, regardless of failures.
 
 use banyan_client::{Client, RequestError};
 use banyan_management::common::{Command, CommandEnd, CommandKind, SendRecord};
@@ -11,14 +11,14 @@ use banyan_model::{
 };
 use tokio::time::Instant;
 
-/// Names of results that are written when a command is sent.
+/// Names of the results that are written when a command is sent.
 const SENT_TIME: &str = "sentTime";
 const SOFTWARE: &str = "softwareVersion";
 
-/// Tries to write the end of a command that others change at the same time.
+/// Maximum attempts to record the completion of a command that is being modified concurrently.
 const TRIES: usize = 5;
 
-/// Returns the commands as sessions know them. One of an unknown type is left out.
+/// Converts open commands to the type that sessions use. Commands of an unknown type are skipped.
 pub(crate) fn of_session(open: &[OpenCommand]) -> Vec<Command> {
     open.iter().filter_map(command).collect()
 }
@@ -42,8 +42,8 @@ fn command(open: &OpenCommand) -> Option<Command> {
     })
 }
 
-/// Records that a command is sent now. Returns false if it must not be sent: another session has it, it was cancelled, or the
-/// cluster did not confirm.
+/// Records that a command is being sent. Returns false if it must not be sent: another session claimed it, it was
+/// canceled, or the cluster rejected the update.
 pub(crate) async fn start(
     client: &Client,
     open: &mut OpenCommand,
@@ -55,7 +55,7 @@ pub(crate) async fn start(
     write(client, open, "STARTED", results, deadline).await
 }
 
-/// Records the end of a command. One that has ended already, or is gone, stays as it is.
+/// Records the completion of a command. Does nothing if the command has already finished or was deleted.
 pub(crate) async fn end(
     client: &Client,
     mgmt_objs: &Path,
@@ -78,13 +78,13 @@ pub(crate) async fn end(
             let command = open.remove(index);
             return end_action(client, &command, command_end.fault.is_none(), deadline).await;
         }
-        // It was cancelled, or another session has written its end.
+        // The command was canceled, or another session has recorded its completion.
         *open = client.device(mgmt_objs, deadline).await?.commands;
     }
-    Err(RequestError::Refused(format!("{} keeps changing", command_end.key)))
+    Err(RequestError::Refused(format!("failed to finish command {}: too many concurrent updates", command_end.key)))
 }
 
-/// Reports the end of a command where the action that began it is reported.
+/// Writes the result of a command to the status of the action that started it.
 async fn end_action(
     client: &Client,
     command: &OpenCommand,
@@ -109,7 +109,7 @@ async fn end_action(
     client.operate(&reporting.subtree(), &operation, deadline).await.map(drop)
 }
 
-/// Writes an execInstance unless it has changed. Returns false if it has.
+/// Updates an execInstance if its ETag still matches. Returns false otherwise.
 async fn write(
     client: &Client,
     open: &mut OpenCommand,

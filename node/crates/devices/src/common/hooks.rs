@@ -1,4 +1,5 @@
-//! Web hooks: programs of the operator that send an SMS to a device, or know where it is (docs/device-management.md).
+//! Webhooks: operator-provided services that send an SMS to a device or look up its position
+//! (docs/device-management.md).
 
 use crate::config::HookAddresses;
 use banyan_http::{Client, SendError};
@@ -11,27 +12,27 @@ use serde::Deserialize;
 use serde_json::json;
 use std::time::Duration;
 
-/// The nonce with which every device checks a notification again that does not fit its own nonce, in Base64.
+/// The Base64 nonce that every device falls back to when a notification does not match its own nonce.
 const COMMON_NONCE: &str = "AAAAAA==";
 
-/// The hooks.
+/// Client for the webhooks.
 pub(crate) struct Hooks {
     pub(crate) client: Client,
     pub(crate) addresses: HookAddresses,
 }
 
-/// Reason why a hook did not do its work.
+/// Error from a webhook call.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum HookError {
     #[error("{0} is not set")]
     NotSet(&'static str),
-    #[error("the hook did not answer")]
+    #[error("the webhook did not respond")]
     Send(#[from] SendError),
-    #[error("the hook answered {0}")]
+    #[error("the webhook responded with status {0}")]
     Status(StatusCode),
-    #[error("the hook's answer has no position")]
+    #[error("the webhook response is not a GeoJSON Feature with a Point")]
     Answer(#[from] serde_json::Error),
-    #[error("the hook's answer has no such place")]
+    #[error("the webhook response has invalid coordinates")]
     Place,
 }
 
@@ -45,22 +46,22 @@ struct Feature {
 
 #[derive(Deserialize)]
 struct Point {
-    /// Longitude, latitude, and perhaps altitude.
+    /// Longitude, latitude and optional altitude.
     coordinates: Vec<f64>,
 }
 
 #[derive(Deserialize, Default)]
 struct Properties {
-    /// Radius in metres.
+    /// Radius in meters.
     accuracy: Option<f64>,
-    /// Seconds since the position was found.
+    /// Seconds since the position was determined.
     #[serde(default)]
     age: f64,
 }
 
 impl Hooks {
-    /// Has an SMS sent that wakes the device of this scl. `password`: that of the device, for the notification of OMA DM. A refusal
-    /// is the hook's, not the device's.
+    /// Requests an SMS that wakes the device of this scl. `password` is the device's password, which signs the OMA DM
+    /// notification. An error status comes from the webhook, not from the device.
     pub(crate) async fn send_sms(
         &self,
         to: &str,
@@ -87,7 +88,8 @@ impl Hooks {
         }
     }
 
-    /// Asks for the position of the device of this scl. `device`: what the location server calls it. `None`: it does not know the position.
+    /// Queries the position of the device of this scl. `device` is its identifier at the location server. Returns
+    /// `None` if the server does not know the position.
     pub(crate) async fn position(
         &self,
         device: &str,
@@ -124,7 +126,7 @@ impl Hooks {
 fn read(body: &[u8], now: Timestamp) -> Result<Position, HookError> {
     let Feature { geometry, properties } = serde_json::from_slice(body)?;
     let [longitude, latitude, ..] = geometry.coordinates[..] else { return Err(HookError::Place) };
-    // Beyond a hundred years it is a mistake.
+    // An age of more than about 70 years is a mistake.
     let age = Duration::try_from_secs_f64(properties.age).unwrap_or_default().as_millis().min(1 << 41);
     let time = Timestamp(now.0.saturating_sub(i64::try_from(age).unwrap_or_default()));
     Position::new(latitude, longitude, properties.accuracy, &time.to_string()).ok_or(HookError::Place)

@@ -1,7 +1,7 @@
 //! Writes the position of a device into the locationContainers of applications.
 //!
-//! A locationContainer of type LOCATION_SERVER_BASED wants the position of the device whose scl is among its searchStrings. Its
-//! application gets it if it may read what the device is.
+//! A locationContainer of type LOCATION_SERVER_BASED receives the position of the device whose scl is in its
+//! searchStrings, provided that its application may read the device's `deviceInfo`.
 
 use super::{
     hooks::Hooks,
@@ -29,7 +29,7 @@ use tracing::{info, warn};
 
 const MEDIA_TYPE: &str = "application/json";
 
-/// Asks the operator's location server where devices are.
+/// Queries the operator's location server for device positions.
 pub(crate) struct Locator {
     pub(crate) client: Client,
     pub(crate) scl: Scl,
@@ -47,14 +47,14 @@ impl Outbound for Locator {
             let Some(What::Locate(scl)) = &job.what else {
                 return Delivery::failed(
                     job.job,
-                    "not a question for a position".to_owned(),
+                    "not a position query".to_owned(),
                     "undeliverable",
                 );
             };
             match self.locate(&job.contact, scl, limit).await {
                 Ok(status) => Delivery::answered(job.job, status),
                 Err(failure) => {
-                    warn!(scl, failure, "the location server was asked in vain");
+                    warn!(scl, failure, "failed to update a position from the location server");
                     Delivery::failed(job.job, failure, "unanswered")
                 }
             }
@@ -63,14 +63,14 @@ impl Outbound for Locator {
 }
 
 impl Locator {
-    /// Writes the position of the device of this scl for the applications that want it. `device`: what the server calls it.
-    /// Returns the status of HTTP that says as much.
+    /// Stores the position of the device of this scl for the applications that requested it. `device` is its identifier
+    /// at the location server. Returns the HTTP status that describes the result.
     ///
     /// # Errors
-    /// The reason, for the log.
+    /// Returns the reason for the log.
     async fn locate(&self, device: &str, scl: &str, limit: Duration) -> Result<StatusCodeOfHttp, String> {
         let now = Timestamp(i64::try_from(now()).unwrap_or(i64::MAX).saturating_mul(1_000));
-        let path = self.scl.local_path(scl).ok_or_else(|| format!("{scl} is no scl here"))?;
+        let path = self.scl.local_path(scl).ok_or_else(|| format!("{scl} is not the address of a local scl"))?;
         let answer = self.hooks.position(device, path.name().unwrap_or_default(), now, limit).await;
         let counters = &self.metrics.positions;
         let position = match answer {
@@ -92,10 +92,11 @@ impl Locator {
 }
 
 impl Tree<'_> {
-    /// Adds an instance with the position to every container that wants it. `source`: who knows it.
+    /// Adds an instance with the position to every container that requested it. `source` names the origin of the
+    /// position.
     ///
     /// # Errors
-    /// The reason, as the tree gives it.
+    /// Returns the error that the tree reported.
     pub(crate) async fn write_position(
         &self,
         device: &Path,
@@ -126,7 +127,7 @@ impl Tree<'_> {
         Ok(())
     }
 
-    /// Returns true for a container that the SCL fills, of an application that may read about the device.
+    /// Returns true if the container is filled by the SCL and its application may read the device's `deviceInfo`.
     async fn wants_position(&self, container: &Path, device: &Path) -> Result<bool, String> {
         let application = match container.segments() {
             [applications, application, ..] if applications == "applications" => application.as_str(),
@@ -144,7 +145,7 @@ impl Tree<'_> {
             RequestPrimitive::new(Method::Retrieve, device_info, Entity(self.scl.address(&application)));
         let may_read = self.send(request).await?.status == StatusCode::Ok;
         if !may_read {
-            info!(%container, %device, "an application does not get the position of a device that it may not read");
+            info!(%container, %device, "position withheld: the application may not read the device");
         }
         Ok(may_read)
     }
@@ -153,7 +154,7 @@ impl Tree<'_> {
 fn content(position: &Position, source: &str) -> Content {
     let Position { latitude, longitude, accuracy, time } = position;
     let accuracy = accuracy.map_or(String::new(), |metres| format!(",\"acc\":{metres}"));
-    // The device wrote the time; a quotation mark would end the string.
+    // The time comes from the device, and a quotation mark in it would end the JSON string.
     let time: String = time.chars().filter(|c| c.is_ascii_alphanumeric() || "-:.+".contains(*c)).collect();
     let text = format!(
         "{{\"lat\":{latitude},\"lon\":{longitude}{accuracy},\"time\":\"{time}\",\"src\":\"{source}\"}}"

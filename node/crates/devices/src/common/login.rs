@@ -1,4 +1,4 @@
-//! Logs devices in, and knows the credentials for connection requests to them.
+//! Authenticates devices, and provides the credentials for connection requests to them.
 
 use super::{
     now, plain,
@@ -26,11 +26,11 @@ use tracing::warn;
 /// The credential that a session was opened with. It is checked again for each request of the session.
 #[derive(Clone)]
 pub(crate) enum Proof {
-    /// The edge is open.
+    /// The edge is in open mode.
     Open,
     /// A password in the settings.
     Listed { user: String, password: String },
-    /// A password that the cluster holds.
+    /// A password stored in the cluster.
     Registered { user: String, key: KeyRef },
     /// A client certificate, in the settings or known to the cluster by its commonName.
     Certificate(Certificate),
@@ -40,15 +40,15 @@ pub(crate) enum Proof {
 #[derive(Clone)]
 pub(crate) struct Certificate {
     fingerprint: [u8; 32],
-    /// Its commonName; empty if it has none.
+    /// The commonName; empty if the certificate has none.
     name: String,
     expires_ms: i64,
 }
 
-/// A device with one of its credentials.
+/// A device and the credential that authenticates it.
 #[derive(Clone)]
 pub(crate) struct Authenticated {
-    /// Its scl or attachedDevice.
+    /// The device's scl or attachedDevice.
     pub(crate) device: Path,
     pub(crate) proof: Proof,
     /// True if the credential is a new password that the device has not used before.
@@ -60,7 +60,7 @@ impl Authenticated {
         Authenticated { device, proof, is_new_password: false }
     }
 
-    /// Returns the passwords of a device in the cluster, each with what it proves.
+    /// Returns each password of a registered device, with the identity that it authenticates.
     fn by_password<'a>(
         user: &'a str,
         device: &'a RegisteredDevice,
@@ -85,10 +85,10 @@ impl Certificate {
 
 /// Users with their passwords and devices.
 struct Accounts {
-    /// The settings that they come from.
+    /// The settings from which the accounts were built.
     config: Arc<SharedConfig>,
     logins: DeviceLogins,
-    /// Users by the paths of their devices.
+    /// User names, keyed by device path.
     users: HashMap<String, String>,
 }
 
@@ -103,14 +103,14 @@ impl Accounts {
     }
 }
 
-/// The devices that may log in.
+/// Authenticates devices against the settings and the cluster's registry.
 pub(crate) struct Logins {
     /// The settings with the current contents of the credentials file.
     config: watch::Receiver<Arc<SharedConfig>>,
     accounts: Mutex<Arc<Accounts>>,
-    /// Further devices, which the cluster knows.
+    /// Additional devices that are registered in the cluster.
     registry: Arc<Registry>,
-    /// True if devices need no password: their user, or else their serial number, is their scl.
+    /// True if devices need no password. The user name, or else the serial number, is then the id of the scl.
     open: bool,
     /// True if Basic is accepted without TLS.
     plaintext: bool,
@@ -124,7 +124,7 @@ impl Logins {
         registry: Arc<Registry>,
         metrics: Arc<DeviceMetrics>,
     ) -> Logins {
-        // Every stranger gets a nonce, so its key must not come from the passwords: they could be guessed by it.
+        // Unauthenticated clients receive nonces, so a key derived from the passwords would allow guessing them.
         let nonces = Nonces::new(&rand::random::<[u8; 32]>());
         let current = Arc::clone(&config.borrow());
         let open = current.open;
@@ -142,7 +142,7 @@ impl Logins {
         Arc::clone(&accounts)
     }
 
-    /// Returns the scl or attachedDevice that a device has proved, or the response that lets it try again.
+    /// Authenticates the request that carries an Inform. On failure, returns the response to send, usually a challenge.
     pub(crate) async fn check(
         &self,
         scl: &Scl,
@@ -166,20 +166,20 @@ impl Logins {
         };
         match &result {
             Ok(_) => strangers.remove(id, source),
-            // Usually it logs in now, but it may have nothing else.
+            // The device usually responds to the challenge, but the certificate may be its only credential.
             Err(ProofFailure::Unknown) if !peer.certificates.is_empty() => {
                 let name = Certificate::of(peer).map(|certificate| certificate.name).unwrap_or_default();
-                strangers.add(id, &name, source, "its certificate is not listed");
+                strangers.add(id, &name, source, "the device's certificate is not listed");
             }
             Err(ProofFailure::Unknown) => {
-                strangers.challenge(id, "", source, "it does not log in: has it a user and a password?");
+                strangers.challenge(id, "", source, "the device does not authenticate; check that it has a user and a password");
             }
             Err(ProofFailure::Plaintext(user)) => {
-                let why = "it sends its password by Basic, which needs HTTPS or plaintext_credentials";
+                let why = "the device uses Basic authentication, which requires HTTPS or plaintext_credentials";
                 strangers.challenge(id, user, source, why);
             }
             Err(ProofFailure::Stale(user)) => {
-                strangers.challenge(id, user, source, "it does not log in again with a new nonce");
+                strangers.challenge(id, user, source, "the device does not authenticate again with a new nonce");
             }
             Err(ProofFailure::Refused(user, why)) => strangers.add(id, user, source, why),
             Err(ProofFailure::Other(_)) => {}
@@ -187,10 +187,11 @@ impl Logins {
         result.map_err(|failure| self.response(failure))
     }
 
-    /// Completes the login of a device, which revokes its earlier passwords. Returns false if the device was removed.
+    /// Completes the authentication of a device, which revokes its earlier passwords. Returns false if the device was
+    /// removed.
     ///
     /// # Errors
-    /// The response if the cluster does not respond.
+    /// Returns the response to send if the cluster does not respond.
     pub(crate) async fn admit(
         &self,
         authenticated: &Authenticated,
@@ -207,7 +208,7 @@ impl Logins {
         let is_removed = self.is_removed(device).await?;
         if is_removed {
             self.metrics.sessions.refused.inc();
-            warn!(%device, %source, why = REMOVED, "the login of a device was refused");
+            warn!(%device, %source, why = REMOVED, "device authentication failed");
         }
         Ok(!is_removed)
     }
@@ -215,7 +216,7 @@ impl Logins {
     /// Returns true if the credential of an open session is still valid for its device.
     ///
     /// # Errors
-    /// The response if the cluster does not respond.
+    /// Returns the response to send if the cluster does not respond.
     pub(crate) async fn is_still_valid(
         &self,
         scl: &Scl,
@@ -249,11 +250,12 @@ impl Logins {
         self.registry.removals.is_removed(device).await.map_err(not_answered)
     }
 
-    /// Returns the device that a request within a session proves by itself; `None` if it has no credentials. A connection proves
-    /// nothing: many devices can share one between a proxy and this edge (decision 61).
+    /// Returns the device that the credentials of a request within a session identify; `None` if the request has none.
+    /// The connection identifies nothing, because many devices can share one between a proxy and this edge (decision
+    /// 61).
     ///
     /// # Errors
-    /// The response that lets the device log in again.
+    /// Returns the response to send, usually a new challenge.
     pub(crate) async fn logged_in_device(
         &self,
         scl: &Scl,
@@ -270,11 +272,11 @@ impl Logins {
         }
     }
 
-    /// Returns the scl of a device that needs no password, by its serial number.
+    /// Identifies a device by its serial number, in open mode.
     fn device_of_inform(&self, inform: &Inform, peer: &Peer) -> Result<Authenticated, ProofFailure> {
         open_device(&inform.device.serial_number).ok_or_else(|| {
-            let why = "a device needs a user or a serial number";
-            warn!(source = %peer.address, why, "a device was refused");
+            let why = "the device sent neither a user name nor a valid serial number";
+            warn!(source = %peer.address, why, "rejected a device");
             self.metrics.strangers.add(&inform.device, "", peer.address, why);
             ProofFailure::Other(plain(StatusCode::FORBIDDEN, why).into())
         })
@@ -290,7 +292,7 @@ impl Logins {
         }
     }
 
-    /// Returns the scl or attachedDevice that a request proves by its certificate or its Authorization.
+    /// Authenticates a request by its client certificate or its Authorization header.
     async fn authenticate(
         &self,
         scl: &Scl,
@@ -319,7 +321,8 @@ impl Logins {
             Login::Basic { .. } => {}
             Login::Digest(response) => match self.nonces.check(response.nonce(), now()) {
                 Nonce::Fresh => {}
-                // Also one of another edge, or of before a restart: the device tries again with a new one.
+                // A nonce from another edge or from before a restart also counts as stale, so the device retries with a
+                // new one.
                 Nonce::Stale | Nonce::Unknown => return Err(ProofFailure::Stale(user())),
             },
         }
@@ -339,7 +342,7 @@ impl Logins {
                     if let Some(authenticated) = proved(&cached) {
                         return Ok(authenticated);
                     }
-                    // It may have got a new one.
+                    // The cached account may predate a password change.
                     let current = self.ask_for_device(login.user(), peer.address).await?;
                     if let Some(authenticated) = current.and_then(|current| proved(&current)) {
                         return Ok(authenticated);
@@ -350,11 +353,12 @@ impl Logins {
             },
         };
         self.metrics.sessions.refused.inc();
-        warn!(user = login.user(), source = %peer.address, why, "the login of a device was refused");
+        warn!(user = login.user(), source = %peer.address, why, "device authentication failed");
         Err(ProofFailure::Refused(user(), why))
     }
 
-    /// Returns the entity that a certificate proves. A connection can outlast its certificate, so the expiry is checked here.
+    /// Returns the entity that a certificate identifies. A connection can outlast its certificate, so the expiry is
+    /// checked here.
     async fn entity_of_certificate(
         &self,
         scl: &Scl,
@@ -374,7 +378,7 @@ impl Logins {
         Ok(registered.map(|device| scl.address(&path_of(&device))))
     }
 
-    /// Returns the device that the cluster knows by this name, or the response if it does not answer.
+    /// Returns the device registered under this name, or an error response if the cluster does not respond.
     async fn find_device(
         &self,
         name: &str,
@@ -383,7 +387,7 @@ impl Logins {
         self.registry.find(name, source).await.map_err(not_answered)
     }
 
-    /// Does the same without the edge's memory.
+    /// Like `find_device`, but bypasses the cache.
     async fn ask_for_device(
         &self,
         name: &str,
@@ -392,17 +396,18 @@ impl Logins {
         self.registry.ask(name, source).await.map_err(not_answered)
     }
 
-    /// Returns the device that is this entity.
+    /// Returns the device path of an entity.
     fn device_of_entity(&self, scl: &Scl, entity: &str) -> Result<Path, ProofFailure> {
         let path = scl.local_path(&scl.entity(entity).0).filter(is_device);
         path.ok_or_else(|| {
             self.metrics.sessions.refused.inc();
-            warn!(entity, "a device's credential is for no scl");
-            ProofFailure::Other(plain(StatusCode::FORBIDDEN, "this credential is for no scl").into())
+            warn!(entity, "the entity of a device credential is not an scl");
+            ProofFailure::Other(plain(StatusCode::FORBIDDEN, "this credential does not belong to an scl").into())
         })
     }
 
-    /// Returns the passwords of a device that logs in by OMA DM, each with what it proves; none if the device is unknown.
+    /// Returns each password of an OMA DM device, with the identity that it authenticates. The list is empty for an
+    /// unknown device.
     pub(crate) async fn passwords(
         &self,
         scl: &Scl,
@@ -428,7 +433,7 @@ impl Logins {
             },
         };
         self.metrics.sessions.refused.inc();
-        warn!(user, why, "an unknown device wants to log in by OMA DM");
+        warn!(user, why, "rejected an unknown OMA DM device");
         self.metrics.strangers.add(&dm_device(user), user, source, why);
         Ok(Vec::new())
     }
@@ -449,13 +454,14 @@ impl Logins {
         response
     }
 
-    /// Returns user and password for connection requests to a device; `None` if it has no password itself.
+    /// Returns the user and password for connection requests to a device; `None` if the device has no password of its
+    /// own.
     pub(crate) async fn for_connection_requests(&self, device: &Path) -> Option<(String, String)> {
         let (user, password) = self.password_of(device).await?;
         Some(login::for_connection_requests(&user, &password))
     }
 
-    /// Returns a user and the password of a device.
+    /// Returns the user name and password of a device.
     pub(crate) async fn password_of(&self, device: &Path) -> Option<(String, String)> {
         let accounts = self.accounts();
         if let Some(user) = accounts.users.get(&device.to_string()) {
@@ -463,11 +469,11 @@ impl Logins {
             return Some((user.clone(), password.clone()));
         }
         let [_, scl] = device.segments() else { return None };
-        // An open edge takes devices without passwords.
+        // In open mode, devices have no passwords.
         let name = Some(scl.as_str()).filter(|_| !self.open)?;
         let answer = self.registry.find(name, SocketAddr::from(([0, 0, 0, 0], 0))).await;
         let device = answer.unwrap_or_else(|error| {
-            warn!(scl, %error, "the password of a device was not found out");
+            warn!(scl, %error, "failed to look up the password of a device");
             None
         })?;
         let in_use = device.passwords.first().filter(|_| device.scl == name)?;
@@ -475,17 +481,17 @@ impl Logins {
     }
 }
 
-/// Reason why a request proves no device.
+/// Reason why a request failed authentication.
 enum ProofFailure {
-    /// It has no credentials.
+    /// The request has no credentials.
     Unknown,
-    /// This user's password came where others can read it.
+    /// This user sent a password over an unencrypted connection.
     Plaintext(String),
-    /// This user's login is too old.
+    /// This user's nonce is stale.
     Stale(String),
-    /// This user was refused, and why.
+    /// This user was rejected for the given reason.
     Refused(String, &'static str),
-    /// A new login would not help.
+    /// A failure that a new challenge would not fix.
     Other(Box<Response>),
 }
 
@@ -495,22 +501,22 @@ impl From<Box<Response>> for ProofFailure {
     }
 }
 
-/// Returns the scl of a device that needs no password.
+/// Identifies a device by its name alone, in open mode.
 fn open_device(user: &str) -> Option<Authenticated> {
     let is_id = !user.is_empty() && !user.contains('/');
     is_id.then(|| Authenticated::new(Path::scl_base().child("scls").child(user), Proof::Open))
 }
 
 fn not_answered(error: RequestError) -> Box<Response> {
-    warn!(%error, "a device has to wait: the cluster did not answer");
-    Box::new(try_later("the cluster did not answer"))
+    warn!(%error, "deferred a device session: the cluster did not respond");
+    Box::new(try_later("the cluster did not respond"))
 }
 
 fn path_of(device: &RegisteredDevice) -> Path {
     Path::scl_base().child("scls").child(device.scl.as_str())
 }
 
-/// Returns what a device says of itself in its first message of OMA DM.
+/// Returns the identity that a device claims in its first OMA DM message.
 pub(crate) fn dm_device(user: &str) -> DeviceId {
     DeviceId { serial_number: user.to_owned(), ..DeviceId::default() }
 }

@@ -1,7 +1,8 @@
-//! Devices that the cluster knows: `banyan ctl device add` (decisions 55 and 86).
+//! Devices registered in the cluster with `banyan ctl device add` (decisions 55 and 86).
 //!
-//! The keys' group has a root key for each of them, and the password is made from it. An edge caches an account for an hour, or
-//! until one of its keys is revoked. While the edge receives no revocation updates, it queries the cluster for every request.
+//! The key group stores a root key for each device, from which its password is derived. An edge caches an account for
+//! an hour, or until one of its keys is revoked. While the edge receives no revocation updates, it queries the cluster
+//! for every request.
 
 use banyan_client::{
     Client, RequestError,
@@ -34,13 +35,13 @@ pub(crate) struct RegisteredDevice {
     expires: Timestamp,
 }
 
-/// A password with the root key that it is made from.
+/// A password and the root key from which it is derived.
 pub(crate) struct Password {
     pub(crate) text: String,
     pub(crate) key: KeyRef,
 }
 
-/// The devices that the cluster knows.
+/// Cached lookup of the devices registered in the cluster.
 pub(crate) struct Registry {
     client: Client,
     cache: Mutex<RevocableCache<Arc<RegisteredDevice>>>,
@@ -62,7 +63,7 @@ impl Registry {
     /// Returns the account with this user, scl or alias; `None` if there is none.
     ///
     /// # Errors
-    /// The cluster did not answer.
+    /// Fails if the cluster does not respond.
     pub(crate) async fn find(
         &self,
         name: &str,
@@ -79,7 +80,7 @@ impl Registry {
         }
     }
 
-    /// Asks the cluster even if the account is known: its password may be new.
+    /// Queries the cluster even if the account is cached, because its password may have changed.
     pub(crate) async fn ask(
         &self,
         name: &str,
@@ -96,7 +97,7 @@ impl Registry {
     /// Revokes the earlier passwords of a device that has authenticated with this key for the first time.
     pub(crate) async fn confirm(&self, key: &KeyRef, source: SocketAddr) -> Result<(), RequestError> {
         let result = self.client.confirm_key(key, &source.to_string(), Instant::now() + ANSWER_WITHIN).await;
-        // The closure may arrive later than the device's next request.
+        // The revocation may arrive after the device's next request.
         if let KeyRef::Kmr { node, .. } = key {
             self.cache.lock().close(*node);
         }

@@ -1,4 +1,4 @@
-//! Records what a session does to its device before it happens, and stores the results.
+//! Records a session's operations before they are sent to the device, and stores their results.
 
 use super::{CREDENTIALS, commands, now, stored::Tree, trace::Trace};
 use crate::metrics::DeviceMetrics;
@@ -10,10 +10,10 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-/// The way to the tree for the sessions of all protocols.
+/// Writes session results to the tree, for all protocols.
 pub(crate) struct Results {
     client: Client,
-    /// Time limit for requests to the tree.
+    /// Timeout for requests to the tree.
     pub(crate) timeout: Duration,
     metrics: Arc<DeviceMetrics>,
 }
@@ -28,14 +28,15 @@ impl Results {
         Instant::now() + self.timeout
     }
 
-    /// Sends the messages of a session to those who wait for them.
+    /// Sends the traced messages of a session to the clients that requested them.
     pub(crate) async fn report_trace(&self, device: &Path, trace: Trace) {
         for number in trace.change_numbers {
             self.report_change(&device.child("mgmtObjs"), number, None, trace.messages.clone()).await;
         }
     }
 
-    /// Records that the device now gets a command, or is told to add an object. Returns false if it must not.
+    /// Records that a command, or a request to add an object, is about to be sent to the device. Returns false if it
+    /// must not be sent.
     pub(crate) async fn record_start(
         &self,
         scl: &Scl,
@@ -46,11 +47,11 @@ impl Results {
     ) -> bool {
         if let Some(addition) = state.additions.iter().find(|addition| addition.path.to_string() == key) {
             let tree = Tree { client: &self.client, scl, deadline: self.deadline() };
-            // An object that the device names by its number has none yet.
+            // The device assigns the instance number, which is not known yet.
             let original = format!("{}?", addition.place);
             let result = tree.write_new_object(&addition.path, &original, None, true).await;
             return result.unwrap_or_else(|why| {
-                warn!(%device, object = key, why, "an object is not added: the cluster did not confirm");
+                warn!(%device, object = key, why, "object not added: the cluster did not confirm the update");
                 false
             });
         }
@@ -60,11 +61,11 @@ impl Results {
         let now = Timestamp(i64::try_from(now()).unwrap_or(i64::MAX).saturating_mul(1_000));
         match commands::start(&self.client, command, now, software, self.deadline()).await {
             Ok(is_recorded) => {
-                info!(%device, command = %command.path, is_recorded, "a command goes to its device");
+                info!(%device, command = %command.path, is_recorded, "dispatching a command to a device");
                 is_recorded
             }
             Err(error) => {
-                warn!(%device, command = %command.path, %error, "a command is not sent: the cluster did not confirm");
+                warn!(%device, command = %command.path, %error, "command not sent: the cluster did not confirm the update");
                 false
             }
         }
@@ -73,7 +74,8 @@ impl Results {
     /// Stores the results of a session.
     ///
     /// # Errors
-    /// The reason why something was not stored. Without an answer the device reports it again.
+    /// Returns the reason why a result was not stored. A device that receives no acknowledgment reports the result
+    /// again.
     pub(crate) async fn store_outcomes(
         &self,
         scl: &Scl,
@@ -87,7 +89,7 @@ impl Results {
                 Outcome::Ended(command_end) => {
                     let fault =
                         command_end.fault.as_ref().map(|fault| format!("{} {}", fault.code, fault.text));
-                    info!(%device, command = command_end.key, fault, "a command has ended");
+                    info!(%device, command = command_end.key, fault, "device command finished");
                     self.metrics.commands.count(command_end.fault.is_none());
                     commands::end(
                         &self.client,
@@ -102,12 +104,12 @@ impl Results {
                 Outcome::Changed(CREDENTIALS, Ok(())) => {}
                 Outcome::Changed(CREDENTIALS, Err(fault)) => {
                     let fault = format!("{} {}", fault.code, fault.text);
-                    info!(%device, fault, "a device keeps its own credentials for connection requests");
+                    info!(%device, fault, "device keeps its own connection request credentials");
                 }
                 Outcome::Changed(number, result) => {
                     let fault = result.err().map(|fault| format!("{} {}", fault.code, fault.text));
                     if fault.is_some() {
-                        // Its request writes nothing into the tree.
+                        // The request for a rejected change writes nothing to the tree.
                         state.changes.retain(|change| change.number != number);
                     }
                     self.report_change(&mgmt_objs, number, fault, String::new()).await;
@@ -116,7 +118,7 @@ impl Results {
                     let Some(path) = Path::parse(&key) else { continue };
                     let tree = Tree { client: &self.client, scl, deadline: self.deadline() };
                     if !tree.write_new_object(&path, &object, fault.as_ref(), false).await? {
-                        info!(%device, object, "a new object has no resource any more");
+                        info!(%device, object, "the resource of a new device object no longer exists");
                     }
                 }
             }
@@ -124,7 +126,7 @@ impl Results {
         Ok(())
     }
 
-    /// Reports the outcome of a change to whoever waits for it.
+    /// Reports the outcome of a change to the request that waits for it.
     pub(crate) async fn report_change(
         &self,
         mgmt_objs: &Path,
@@ -134,9 +136,9 @@ impl Results {
     ) {
         let result =
             self.client.parameters_changed(mgmt_objs, number, fault, messages, self.deadline()).await;
-        // Otherwise they learn that the outcome is unknown.
+        // On failure, the waiting request reports that the outcome is unknown.
         if let Err(error) = result {
-            warn!(%mgmt_objs, %error, "the outcome of a change was not reported");
+            warn!(%mgmt_objs, %error, "failed to report the outcome of a parameter change");
         }
     }
 }

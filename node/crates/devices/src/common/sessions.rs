@@ -1,7 +1,8 @@
-//! Open sessions of devices. A device is known by its cookie, and one that returns none by its certificate or its login.
+//! Open TR-069 sessions. A session is identified by its cookie or, if the device returns none, by its certificate or
+//! credentials.
 //!
-//! Its connection says nothing: a proxy sends the requests of many devices over a few connections. Only where an operator has said
-//! that there is no proxy does it count (decision 61).
+//! The connection does not identify a device, because a proxy multiplexes many devices over a few connections. It is
+//! used only if the operator has declared that there is no proxy (decision 61).
 
 use super::{login::Proof, trace::Trace};
 use banyan_management::{
@@ -20,24 +21,24 @@ use std::{
 };
 use tokio::sync::Semaphore;
 
-/// Limit of open sessions.
+/// Maximum number of open sessions.
 const SESSIONS_MAX: usize = 10_000;
-/// Limit of devices that are remembered between their sessions. A further one evicts the least recently seen.
+/// Maximum number of devices cached between sessions. The least recently seen device is evicted first.
 const MEMORIES_MAX: NonZeroUsize = NonZeroUsize::new(200_000).expect("more than 0");
-/// Silence after which a session may be forgotten.
+/// Idle time after which a session may be evicted.
 const SILENCE: Duration = Duration::from_secs(30);
-/// Time after which a device is asked again what it is.
+/// Time after which a device's description is queried again.
 const DESCRIBED_FOR: Duration = Duration::from_secs(3_600);
 const COOKIE: &str = "session";
-/// Most long messages that are read at once. Each takes some megabytes.
+/// Maximum number of large messages that are read concurrently. Each uses several megabytes.
 const LONG_MAX: usize = 16;
 
-/// The open sessions, by the numbers in their cookies, and what is known of devices between their sessions.
+/// The open sessions, keyed by the number in their cookie, and the device state that is cached between sessions.
 pub(crate) struct Sessions {
     /// True if each device has connections of its own.
     is_direct: bool,
     state: Mutex<State>,
-    /// Turns for long messages.
+    /// Permits for reading large messages.
     pub(crate) long_messages: Semaphore,
 }
 
@@ -60,36 +61,36 @@ impl Default for State {
     }
 }
 
-/// Facts about a device that save questions in its next session.
+/// Cached device state that saves requests in the device's next session.
 #[derive(Clone, Debug)]
 pub(crate) struct Memory {
-    /// When it last said what it is.
+    /// Time of the device's last description.
     described_at: Option<Instant>,
-    /// The version of its software then.
+    /// The software version at that time.
     software: String,
-    /// True if it has been asked to report changes of its address.
+    /// True if the device has been configured to report changes of its address.
     pub(crate) is_notifying: bool,
-    /// Most parameters that it answers at once.
+    /// Maximum number of parameters that the device accepts in one request.
     pub(crate) names_max: usize,
 }
 
 /// A session between two requests.
 pub(crate) struct OpenSession {
     number: u64,
-    /// Its scl, or its attachedDevice.
+    /// The device's scl or attachedDevice.
     pub(crate) device: Path,
     pub(crate) proof: Proof,
     connection: SocketAddr,
     pub(crate) session: Session,
-    /// The tree's part of the session.
+    /// The device's state in the tree.
     pub(crate) state: DeviceState,
-    /// True if the device was asked what it is.
+    /// True if this session queries the device's description.
     pub(crate) describes: bool,
     pub(crate) trace: Trace,
     last_used: Instant,
 }
 
-/// A session that begins.
+/// The initial state of a session.
 pub(crate) struct NewSession {
     pub(crate) device: Path,
     pub(crate) proof: Proof,
@@ -100,7 +101,7 @@ pub(crate) struct NewSession {
 }
 
 impl Sessions {
-    /// `is_direct`: no HTTP proxy stands between, so a connection belongs to one device (`devices.direct`).
+    /// `is_direct` means that there is no HTTP proxy, so a connection belongs to one device (`devices.direct`).
     pub(crate) fn new(is_direct: bool) -> Sessions {
         Sessions { is_direct, state: Mutex::default(), long_messages: Semaphore::new(LONG_MAX) }
     }
@@ -131,8 +132,8 @@ impl Sessions {
         Some(format!("{COOKIE}={number:016x}; Path=/; HttpOnly"))
     }
 
-    /// Ends the open session of a device, which has forgotten it. Returns true if there was one, and what is known of the
-    /// device. If it left a question unanswered, that may have been too long.
+    /// Closes the session that a device has abandoned. Returns whether there was one, and the cached device state. If a
+    /// request for values was outstanding, it may have been too large, so the batch size is halved.
     pub(crate) fn supersede(&self, device: &Path) -> (bool, Option<Memory>) {
         let mut state = self.state.lock();
         let older = state.devices.get(device).copied().and_then(|older| state.remove(older));
@@ -144,20 +145,20 @@ impl Sessions {
         (is_broken, state.memories.get(device).cloned())
     }
 
-    /// Takes the session with one of these numbers.
+    /// Removes and returns the session with one of these numbers.
     pub(crate) fn take(&self, numbers: &[u64]) -> Option<OpenSession> {
         let mut state = self.state.lock();
         numbers.iter().find_map(|number| state.remove(*number))
     }
 
-    /// Takes the session of a device.
+    /// Removes and returns the session of a device.
     pub(crate) fn take_of(&self, device: &Path) -> Option<OpenSession> {
         let mut state = self.state.lock();
         let number = *state.devices.get(device)?;
         state.remove(number)
     }
 
-    /// Takes the latest session on a connection, if that says whose it is.
+    /// Removes and returns the latest session on a connection, if connections identify devices.
     pub(crate) fn take_on(&self, connection: SocketAddr) -> Option<OpenSession> {
         let mut state = self.state.lock();
         let number = *state.connections.get(&connection).filter(|_| self.is_direct)?;
@@ -170,8 +171,8 @@ impl Sessions {
         numbers.iter().any(|number| state.sessions.contains_key(number))
     }
 
-    /// Returns the device of the latest session on a connection, as it states itself. Behind a proxy it may be another one than
-    /// that of the next request.
+    /// Returns the claimed identity of the device that last used a connection. Behind a proxy, the next request may
+    /// come from a different device.
     pub(crate) fn latest_on(&self, connection: SocketAddr) -> Option<DeviceId> {
         let state = self.state.lock();
         let session = state.sessions.get(state.connections.get(&connection)?)?;
@@ -181,25 +182,25 @@ impl Sessions {
     /// Keeps a session for the next request.
     pub(crate) fn put_back(&self, session: OpenSession) {
         let mut state = self.state.lock();
-        // A newer session of the device began meanwhile.
+        // Drop the session if the device has started a newer one in the meantime.
         if !state.devices.contains_key(&session.device) {
             state.add(OpenSession { last_used: Instant::now(), ..session });
         }
     }
 
-    /// Remembers a device that has said what it is.
+    /// Records that a device's description is up to date.
     pub(crate) fn record_description(&self, device: &Path, software: &str) {
         let mut state = self.state.lock();
         let memory = state.memory(device);
         (memory.described_at, memory.software) = (Some(Instant::now()), software.to_owned());
     }
 
-    /// Remembers a device that has been asked to report changes of its address.
+    /// Records that a device has been configured to report changes of its address.
     pub(crate) fn record_notifying(&self, device: &Path) {
         self.state.lock().memory(device).is_notifying = true;
     }
 
-    /// Has a device asked again what it is, because its last description may not reach the tree.
+    /// Makes the next session query the description again, because the last one may not reach the tree.
     pub(crate) fn forget_description(&self, device: &Path) {
         if let Some(memory) = self.state.lock().memories.get_mut(device) {
             memory.described_at = None;
@@ -207,8 +208,9 @@ impl Sessions {
     }
 }
 
-/// Returns the numbers of sessions in the cookies of a request. Clients and balancers add cookies of their own in any order. Some
-/// devices return the attributes, too, and some write as in RFC 2109: `$Version="1"; session="..."; $Path="/"`.
+/// Returns the session numbers in the cookies of a request. Clients and load balancers add their own cookies in any
+/// order. Some devices also return the attributes, and some use the RFC 2109 syntax:
+/// `$Version="1"; session="..."; $Path="/"`.
 pub(crate) fn numbers(headers: &HeaderMap) -> Vec<u64> {
     let cookies = headers.get_all(header::COOKIE).iter().filter_map(|cookies| cookies.to_str().ok());
     let pairs = cookies.flat_map(|cookies| cookies.split([';', ','])).filter_map(|pair| pair.split_once('='));
@@ -219,7 +221,7 @@ pub(crate) fn numbers(headers: &HeaderMap) -> Vec<u64> {
 }
 
 impl Memory {
-    /// Returns true if the device need not be asked what it is.
+    /// Returns true if the device's description need not be queried again.
     pub(crate) fn is_fresh(&self, software: Option<&str>) -> bool {
         self.described_at.is_some_and(|described_at| described_at.elapsed() < DESCRIBED_FOR)
             && software.is_none_or(|software| software == self.software)
@@ -296,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_is_found_by_its_cookie_wherever_that_stands() {
+    fn a_session_is_found_by_its_cookie_in_any_position() {
         let sessions = Sessions::new(false);
         let address = SocketAddr::from(([10, 0, 0, 1], 1));
         let whole = sessions.begin(new(), address).expect("room");
@@ -327,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_says_whose_session_it_is_only_without_a_proxy() {
+    fn a_connection_identifies_a_session_only_without_a_proxy() {
         let [here, elsewhere] = [1, 2].map(|port| SocketAddr::from(([10, 0, 0, 1], port)));
         for is_direct in [false, true] {
             let sessions = Sessions::new(is_direct);
@@ -339,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_session_of_a_device_counts() {
+    fn the_newest_session_of_a_device_wins() {
         let sessions = Sessions::new(false);
         let address = SocketAddr::from(([10, 0, 0, 1], 1));
         let older = sessions.begin(new(), address).expect("room");
@@ -352,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn a_device_that_left_a_question_unanswered_is_asked_for_less() {
+    fn an_outstanding_request_halves_the_batch_size_of_the_next_session() {
         let sessions = Sessions::new(false);
         let address = SocketAddr::from(([10, 0, 0, 1], 1));
         sessions.record_description(&device(), "1.0");

@@ -1,4 +1,5 @@
-//! The resource tree as devices need it: objects of their own data models, and requests in the name of the SCL.
+//! Access to the resource tree for device sessions: objects of a device's own data model, and requests on behalf of the
+//! SCL.
 
 use banyan_client::{Client, RequestError};
 use banyan_management::{common::Fault, cwmp::ObjectReport};
@@ -11,21 +12,22 @@ use banyan_model::{
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// Attribute of a management object without a type of ETSI, and the namespaces of parameters in it.
+/// The attribute that holds the parameters of a management object without an ETSI type, and the namespaces of those
+/// parameters.
 pub(crate) const PARAMETERS: &str = "##other";
 const NAMESPACE: &str = "urn:broadband-forum-org:cwmp:datamodel";
 const NAMESPACE_OF_NODES: &str = "urn:banyan:oma-dm";
-/// Name of the element that tells why the device refused an object.
+/// Name of the element that reports why the device rejected an object.
 const FAULT: &str = "fault";
-/// Tries to write into a resource that others change at the same time.
+/// Maximum attempts to update a resource that is being modified concurrently.
 const TRIES: usize = 5;
-/// Time for a request to write what the device has accepted.
+/// Maximum wait for an application's request to store the values that the device accepted.
 const AWAITED_FOR: Duration = Duration::from_secs(2);
 const AWAITED_EVERY: Duration = Duration::from_millis(20);
-/// Attributes that applications may set, and that stay.
+/// Attributes that applications may set, which updates preserve.
 pub(crate) const KEPT: [&str; 5] =
     ["expirationTime", "accessRightID", "searchStrings", "contentType", "description"];
-/// The resource tree, asked in the name of the SCL.
+/// Sends requests to the resource tree on behalf of the SCL.
 pub(crate) struct Tree<'a> {
     pub(crate) client: &'a Client,
     pub(crate) scl: &'a Scl,
@@ -33,10 +35,10 @@ pub(crate) struct Tree<'a> {
 }
 
 impl Tree<'_> {
-    /// Writes parameters of the device into a management object that an application has made for them.
+    /// Writes device parameters into the management object that an application created for them.
     ///
     /// # Errors
-    /// The reason, as the tree gives it.
+    /// Returns the error that the tree reported.
     pub(crate) async fn write_parameters(
         &self,
         object: &WantedObject,
@@ -45,7 +47,7 @@ impl Tree<'_> {
         for _ in 0..TRIES {
             let answer = self.ask(Method::Retrieve, &object.path, Body::None).await?;
             let Body::Representation(stored) = &answer.body else {
-                // It was deleted meanwhile.
+                // The object was deleted in the meantime.
                 return Ok(());
             };
             let children = elements(&object.original, report);
@@ -59,7 +61,7 @@ impl Tree<'_> {
                     representation.set(name, value.clone());
                 }
             }
-            // A request would go to the device.
+            // Use an operation, because an UPDATE request would be forwarded to the device.
             let operation = Operation::Update {
                 path: object.path.clone(),
                 representation,
@@ -70,18 +72,19 @@ impl Tree<'_> {
             };
             let update = self.client.operate(&object.path.subtree(), &operation, self.deadline).await;
             let update = update.map_err(|error| error.to_string())?;
-            // An application has written something else into it, which stays.
+            // A failed precondition means that an application wrote concurrently. Retry to preserve its change.
             if update.status != StatusCode::PreconditionFailed {
                 return check_status(&update);
             }
         }
-        Err(format!("{} keeps changing", object.path))
+        Err(format!("failed to update {}: too many concurrent updates", object.path))
     }
 
-    /// Waits until a management object has these parameters, but not for long: whoever writes them may have given up.
+    /// Waits until a management object has these parameters. The wait is short, because the request that writes them
+    /// may have given up.
     ///
     /// # Errors
-    /// The reason, as the tree gives it.
+    /// Returns the error that the tree reported.
     pub(crate) async fn wait_for(
         &self,
         resource: &Path,
@@ -102,11 +105,12 @@ impl Tree<'_> {
         Ok(())
     }
 
-    /// Records in the resource of a new object where the device has it, and why the device refused it or its values. `is_first`:
-    /// nobody may have recorded anything before. Returns false if somebody has.
+    /// Records a new object's path on the device in its resource, with the fault if the device rejected the object or
+    /// its values. Returns false if nothing was written, which includes the case that `is_first` is set and a path is
+    /// already recorded.
     ///
     /// # Errors
-    /// The reason, as the tree gives it.
+    /// Returns the error that the tree reported.
     pub(crate) async fn write_new_object(
         &self,
         resource: &Path,
@@ -134,16 +138,16 @@ impl Tree<'_> {
         Ok(update.map_err(|error| error.to_string())?.status == StatusCode::Ok)
     }
 
-    /// Writes the address at which the device takes connection requests into its scl.
+    /// Writes the device's connection request address into its scl.
     ///
     /// # Errors
-    /// The reason, as the tree gives it.
+    /// Returns the error that the tree reported.
     pub(crate) async fn write_trigger_address(&self, scl: &Path, address: &str) -> Result<(), String> {
         let name = "remTriggerAddr";
         let body = Body::Attribute { name: name.to_owned(), value: Value::Text(address.to_owned()) };
         match self.ask(Method::Update, &scl.child(name), body).await? {
-            // A device needs no password where the edge is open, but its scl.
-            answer if answer.status == StatusCode::NotFound => Err(format!("there is no {scl}")),
+            // In open mode a device needs no password, but its scl must still exist.
+            answer if answer.status == StatusCode::NotFound => Err(format!("{scl} does not exist")),
             answer => check_status(&answer),
         }
     }
@@ -161,7 +165,7 @@ impl Tree<'_> {
     pub(crate) async fn send(&self, request: RequestPrimitive) -> Result<ResponsePrimitive, String> {
         loop {
             match self.client.submit(request.clone(), self.deadline).await {
-                // Otherwise the device would have to say it all again.
+                // Retry, because the device would otherwise have to report everything again.
                 Err(RequestError::Busy { retry_after }) if Instant::now() + retry_after < self.deadline => {
                     sleep(retry_after).await;
                 }
@@ -178,10 +182,10 @@ pub(crate) fn check_status(answer: &ResponsePrimitive) -> Result<(), String> {
     }
 }
 
-/// Returns the elements that show an object of a device.
+/// Returns the XML elements that represent a device object.
 fn elements(original: &str, report: &ObjectReport) -> Vec<Element> {
     let namespace = if original.starts_with("./") { NAMESPACE_OF_NODES } else { NAMESPACE };
-    // Some nodes of OMA DM have names that no element can have.
+    // Some OMA DM node names are not valid element names.
     let parameters = report.parameters.iter().filter(|(name, _)| is_element_name(name));
     let element = |(name, text): &(String, String)| Element {
         namespace: namespace.to_owned(),
@@ -201,7 +205,7 @@ fn fault_element(fault: &Fault) -> Element {
     }
 }
 
-/// Returns true for a name that an XML element can have.
+/// Returns true for a valid XML element name.
 fn is_element_name(name: &str) -> bool {
     let begins = |c: char| c.is_alphabetic() || c == '_';
     name.starts_with(begins) && name.chars().all(|c| begins(c) || c.is_numeric() || matches!(c, '-' | '.'))

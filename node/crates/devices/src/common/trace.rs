@@ -1,17 +1,17 @@
-//! The messages of a session, for an operator who wants to see them (`banyan ctl device trace`).
+//! Records the messages of a session for `banyan ctl device trace`.
 //!
-//! Passwords are left out: the messages go to a terminal.
+//! Passwords are redacted, because the messages are printed to a terminal.
 
 use banyan_management::edit;
 use banyan_model::query::ParameterChange;
 use std::fmt::Write;
 
-/// Most octets of the messages of a session. Later ones are left out.
+/// Maximum size of a trace, in bytes. Later messages are dropped.
 const OCTETS_MAX: usize = 1 << 20;
-/// Stands for a password.
+/// Placeholder for a password.
 const HIDDEN: &str = "***";
 
-/// Messages of a session, and the numbers of those who wait for them.
+/// The messages of a session, and the change numbers of the requests that wait for them.
 #[derive(Debug, Default)]
 pub(crate) struct Trace {
     pub(crate) change_numbers: Vec<u64>,
@@ -19,7 +19,7 @@ pub(crate) struct Trace {
 }
 
 impl Trace {
-    /// Takes those who wait for messages out of the changes.
+    /// Removes the trace requests from `changes`, and returns a trace for them.
     pub(crate) fn take(changes: &mut Vec<ParameterChange>) -> Trace {
         let (traced, others) = std::mem::take(changes).into_iter().partition(|change| change.is_traced);
         *changes = others;
@@ -47,7 +47,7 @@ impl Trace {
     }
 }
 
-/// Returns a message without passwords: elements of such names, and the values that follow such names.
+/// Redacts a message: hides the content of password elements and the values of password parameters.
 fn without_passwords(message: &str) -> String {
     let mut output = String::with_capacity(message.len());
     let mut is_secret = false;

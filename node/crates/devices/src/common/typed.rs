@@ -1,7 +1,7 @@
-//! Management objects of ETSI's types, filled with what a device says of itself.
+//! Fills management objects of the ETSI types with a device's description.
 //!
-//! A device appears in the tree with `deviceInfo`. Its commands come with it, and the actions that ETSI defines for its restart
-//! and its firmware.
+//! A device counts as present in the tree once it has `deviceInfo`. Its commands are created at the same time, as are
+//! the actions that ETSI defines for reboot and firmware.
 
 use super::stored::{KEPT, Tree, check_status};
 use banyan_management::{cwmp::TableReport, mapping::Object};
@@ -15,27 +15,27 @@ use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 use std::collections::HashSet;
 use tracing::warn;
 
-/// Commands that every device gets once: names, and what they do.
+/// Commands that are created once for every device: name and `cmdType`.
 const COMMANDS: [(&str, &str); 4] =
     [("reboot", "REBOOT"), ("reset", "RESET"), ("download", "DOWNLOAD"), ("changeSoftware", "CHANGEDUSTATE")];
-/// Types of parameters, with the management objects that they are in, and the actions on them.
+/// Parameters types, each with the management object that contains it and its action type.
 const PARTS: [(&str, &str, Option<&str>); 4] = [
     ("capabilityInstance", "etsiDeviceCapability", Some("capabilityAction")),
     ("batteryInstance", "etsiBattery", None),
     ("fwInstance", "etsiFirmware", Some("firmwareAction")),
     ("swInstance", "etsiSoftware", None),
 ];
-/// Name of a part of which a device has only one.
+/// Name of a parameters resource that a device has only once.
 const CURRENT: &str = "current";
 
-/// Most requests to the tree at once for one device.
+/// Maximum number of concurrent requests to the tree for one device.
 const REQUESTS_MAX: usize = 8;
 
 impl Tree<'_> {
-    /// Creates or updates the management objects of a device. Does nothing to those that say the same already.
+    /// Creates or updates the management objects of a device. Objects that are up to date are not written.
     ///
     /// # Errors
-    /// The reason, as the tree gives it.
+    /// Returns the error that the tree reported.
     pub(crate) async fn write(
         &self,
         device: &Path,
@@ -47,7 +47,8 @@ impl Tree<'_> {
         }
         let resources = DeviceResources::read(self, device).await?;
         let is_info = |object: &&Object| name(&object.kind) == DEVICE_INFO;
-        // A device is in the tree once it has `deviceInfo`: until then every session writes all the rest.
+        // `deviceInfo` is written last and marks the device as complete. Until it exists, every session writes all the
+        // rest.
         let (info, rest): (Vec<_>, Vec<_>) = objects.iter().partition(is_info);
         let is_new = !info.is_empty() && !resources.names.contains(DEVICE_INFO);
         let commands = COMMANDS.iter().filter(|_| is_new);
@@ -62,7 +63,7 @@ impl Tree<'_> {
         resources.delete_gone(tables).await
     }
 
-    /// Gives a device a further command, by its name and type, unless it has one of this name.
+    /// Adds a command, given as name and type, unless the device already has one with that name.
     pub(crate) async fn add_command(&self, device: &Path, command: (&str, &str)) -> Result<(), String> {
         let resources = DeviceResources::read(self, device).await?;
         if resources.names.contains(command.0) { Ok(()) } else { resources.add_command(command).await }
@@ -73,7 +74,7 @@ impl Tree<'_> {
 struct DeviceResources<'a> {
     tree: &'a Tree<'a>,
     collection: Path,
-    /// Names of its management objects and commands.
+    /// Names of the existing management objects and commands.
     names: HashSet<String>,
 }
 
@@ -82,7 +83,7 @@ impl<'a> DeviceResources<'a> {
         let collection = device.child("mgmtObjs");
         let Body::Representation(list) = tree.ask(Method::Retrieve, &collection, Body::None).await?.body
         else {
-            return Err(format!("there is no {device}"));
+            return Err(format!("{device} does not exist"));
         };
         let names = references(&list).map(str::to_owned).collect();
         Ok(Self { tree, collection, names })
@@ -90,7 +91,7 @@ impl<'a> DeviceResources<'a> {
 
     async fn write(&self, object: &Object) -> Result<(), String> {
         let Some(resource_type) = ResourceType::from_name(&object.kind) else {
-            warn!(object = object.kind, "a mapping has no such type");
+            warn!(object = object.kind, "unknown resource type in the device mapping");
             return Ok(());
         };
         let representation = to_representation(object, resource_type);
@@ -115,7 +116,7 @@ impl<'a> DeviceResources<'a> {
             .await?;
         }
         let is_new = self.write_object(&holder_path, part, representation, &object.path, has_holder).await?;
-        // Only the firmware that runs can be replaced.
+        // Only the running firmware can be replaced.
         let has_action = object.instance.is_empty() || *action != Some("firmwareAction");
         match action.filter(|_| is_new && has_action) {
             Some(action) => self.add_action(&holder_path.child(part), action).await,
@@ -123,7 +124,7 @@ impl<'a> DeviceResources<'a> {
         }
     }
 
-    /// Deletes the parts of objects that the device does not have any more: software that was removed, for example.
+    /// Deletes the parameters resources of objects that the device no longer has, such as uninstalled software.
     async fn delete_gone(&self, tables: &[TableReport]) -> Result<(), String> {
         let is_gone = |id: &&str| {
             let is_in = |table: &&TableReport| {
@@ -148,7 +149,8 @@ impl<'a> DeviceResources<'a> {
         Ok(())
     }
 
-    /// Creates or updates a resource. `may_exist`: false if it was not there a moment ago. Returns true if it is new.
+    /// Creates or updates a resource, and returns true if it was created. `may_exist` is false if a recent listing did
+    /// not contain it.
     async fn write_object(
         &self,
         parent: &Path,
@@ -167,7 +169,7 @@ impl<'a> DeviceResources<'a> {
                 if representation.attributes.iter().all(|(name, value)| stored.get(name) == Some(value)) {
                     return Ok(false);
                 }
-                // In a part applications write, too: the address of new firmware.
+                // Applications also write to parameters resources, for example the URL of new firmware.
                 let is_part = representation.resource_type.def().category == Category::MgmtParameters;
                 for attribute in representation.resource_type.def().attributes {
                     let name = attribute.field.name;
@@ -193,7 +195,8 @@ impl<'a> DeviceResources<'a> {
         }
     }
 
-    /// Creates a resource, without an accessRightID so that it follows that of its device. Returns false if there is one of this name.
+    /// Creates a resource without an accessRightID, so that it inherits that of its device. Returns false if the name
+    /// is taken.
     async fn create(
         &self,
         parent: &Path,
@@ -215,7 +218,7 @@ impl<'a> DeviceResources<'a> {
         }
     }
 
-    /// Adds attributes that the type demands and the device does not state.
+    /// Adds the mandatory attributes that the device does not report.
     fn complete(&self, representation: &mut Representation, resource: &Path) {
         for attribute in representation.resource_type.def().attributes {
             let name = attribute.field.name;
@@ -226,7 +229,7 @@ impl<'a> DeviceResources<'a> {
                 Shape::String => Value::Text(String::new()),
                 Shape::Long => Value::Long(0),
                 Shape::Uri => Value::Text(self.tree.scl.address(&resource.child(name))),
-                // What the device has is installed.
+                // Anything that the device reports is already installed.
                 Shape::Struct("ActionStatus") => Value::Struct(Struct {
                     name: "ActionStatus",
                     fields: vec![
@@ -241,7 +244,7 @@ impl<'a> DeviceResources<'a> {
         }
     }
 
-    /// An application may have made a command of this name: it stays.
+    /// Creates a command. An existing command with this name, which an application may have created, is kept.
     async fn add_command(&self, (name, cmd_type): (&str, &str)) -> Result<(), String> {
         let mut command = Representation::new(ResourceType::MgmtCmd);
         command.set("cmdType", Value::Text(cmd_type.to_owned()));
@@ -254,7 +257,7 @@ impl<'a> DeviceResources<'a> {
         self.add_action(&self.collection.child(name), "rebootAction").await
     }
 
-    /// Adds the resource with the addresses of the actions on another one.
+    /// Adds the child resource that holds the action URIs of `parent`.
     async fn add_action(&self, parent: &Path, kind: &str) -> Result<(), String> {
         let Some(resource_type) = ResourceType::from_name(kind) else { return Ok(()) };
         let mut action = Representation::new(resource_type);

@@ -1,4 +1,4 @@
-//! Connection requests: ask a device to open a session, by HTTP, by a datagram or by an SMS.
+//! Connection requests, which make a device open a session. They are sent over HTTP, UDP or SMS.
 
 mod failures;
 
@@ -26,10 +26,10 @@ use std::{
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-/// Beginnings of addresses that an SMS reaches.
+/// URI schemes of addresses that are reached by SMS.
 const SMS_SCHEMES: [&str; 2] = ["tel:", "sms:"];
 
-/// Sends connection requests. The device names the address, so the client bounds what can be reached (`egress.reach`).
+/// Sends connection requests. The device supplies the address, so the client restricts the targets (`egress.reach`).
 pub(crate) struct ConnectionRequests {
     pub(crate) client: Client,
     pub(crate) logins: Arc<Logins>,
@@ -40,24 +40,24 @@ pub(crate) struct ConnectionRequests {
     pub(crate) metrics: Arc<DeviceMetrics>,
 }
 
-/// Reason why a device was not asked.
+/// Error from sending a connection request.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum WakeError {
-    #[error("remTriggerAddr is no address")]
+    #[error("remTriggerAddr is not a valid URI")]
     Address(#[from] http::uri::InvalidUri),
-    #[error("the device does not answer")]
+    #[error("the device does not respond")]
     Send(#[from] SendError),
-    #[error("remTriggerAddr is no address and port")]
+    #[error("remTriggerAddr is not a valid IP address and port")]
     Datagram(#[from] AddrParseError),
     #[error("the device is behind NAT, and devices.listen_udp is not set")]
     NoPort,
     #[error("remTriggerAddr {0}")]
     Never(&'static str),
-    #[error("no datagram was sent")]
+    #[error("failed to send the datagram")]
     Socket(#[from] io::Error),
-    #[error("the device wants a login that is not known here")]
+    #[error("the edge has no credentials for the authentication scheme that the device requires")]
     Login,
-    #[error("no SMS was sent")]
+    #[error("failed to send the SMS")]
     Sms(#[from] HookError),
 }
 
@@ -81,7 +81,7 @@ impl Outbound for ConnectionRequests {
                 Err(failure) => {
                     wakes.unanswered.inc();
                     let failure = with_causes(&failure);
-                    info!(scl, address = job.contact, failure, "a device was not asked to open a session");
+                    info!(scl, address = job.contact, failure, "connection request to a device failed");
                     Delivery::failed(job.job, failure, "unanswered")
                 }
             }
@@ -90,13 +90,13 @@ impl Outbound for ConnectionRequests {
 }
 
 impl ConnectionRequests {
-    /// Asks the device of an scl to open a session, and returns its answer.
+    /// Sends a connection request to the device of an scl, and returns the response status.
     async fn send(&self, address: &str, scl: &str, limit: Duration) -> Result<StatusCode, WakeError> {
         let device = Path::parse(scl).unwrap_or_default();
         let answer = self.ask(address.trim(), &device, limit).await;
         let is_new_failure = failures::record(&self.metrics.strangers, &device, &answer);
         if is_new_failure && matches!(answer, Ok(StatusCode::UNAUTHORIZED)) {
-            warn!(%device, address, "a device refuses the credentials of connection requests");
+            warn!(%device, address, "device rejected the connection request credentials");
         }
         answer
     }
@@ -113,7 +113,8 @@ impl ConnectionRequests {
         self.send_request(&address.parse()?, device, limit).await
     }
 
-    /// Asks by HTTP. A box may accept the credentials that the edge gave it and go on with its own, so those follow.
+    /// Sends the request over HTTP. A device may accept the credentials that the edge set but keep using its own, so
+    /// those are tried next.
     async fn send_request(&self, uri: &Uri, device: &Path, limit: Duration) -> Result<StatusCode, WakeError> {
         let until = Instant::now() + limit;
         let send = async |authorization: Option<HeaderValue>| {
@@ -138,7 +139,7 @@ impl ConnectionRequests {
             let challenges = challenges(&answer);
             let random = format!("{:016x}", rand::random::<u64>());
             let login = if is_shared {
-                // Other boxes have the same password, so this one must not learn it.
+                // Other devices share this password, so it must not be revealed to this one.
                 challenges.digest(&user, &password, target, &random)
             } else {
                 challenges.answer(&user, &password, target, &random)
@@ -154,12 +155,12 @@ impl ConnectionRequests {
     }
 
     async fn send_datagrams(&self, address: &str, device: &Path) -> Result<StatusCode, WakeError> {
-        // A device leaves port 80 out.
+        // Devices omit port 80.
         let target: SocketAddr = address.parse().or_else(|_| format!("{address}:80").parse())?;
         if let Some(why) = self.client.never_calls(&format!("http://{address}")) {
             return Err(WakeError::Never(why));
         }
-        // A device that needs no password has no other one, either.
+        // A device without a password also has no connection request password.
         let login = self.logins.for_connection_requests(device).await.unwrap_or_default();
         if self.datagrams.request_connection(target, login).await? {
             Ok(StatusCode::ACCEPTED)
@@ -169,7 +170,7 @@ impl ConnectionRequests {
     }
 }
 
-/// Reads the logins that a device offers.
+/// Parses the authentication challenges of a device.
 fn challenges(answer: &Response<()>) -> Challenges {
     let headers = answer.headers().get_all(header::WWW_AUTHENTICATE);
     Challenges::read(headers.iter().filter_map(|header| header.to_str().ok()))

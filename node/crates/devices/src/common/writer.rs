@@ -1,5 +1,5 @@
-//! Writes what devices have said into the tree, for a limited number of devices at once. When a whole region starts, the
-//! others wait for their turn, and further devices are told to come later.
+//! Writes device reports to the tree with limited concurrency. When a whole region powers up, the remaining reports are
+//! queued, and further devices are told to retry later.
 
 use super::{sessions::Sessions, stored::Tree};
 use crate::metrics::DeviceMetrics;
@@ -25,27 +25,27 @@ use tokio::{
 };
 use tracing::warn;
 
-/// Most devices that are written at once.
+/// Maximum number of reports that are written concurrently.
 const WRITING_MAX: usize = 32;
-/// Most devices that wait for that, before no further sessions begin.
+/// Number of devices with a pending report at which new sessions are rejected.
 const WAITING_MAX: usize = 2_000;
-/// Time limit for a device whose turn has come.
+/// Timeout for writing one report, excluding the time in the queue.
 const WITHIN: Duration = Duration::from_secs(300);
 
-/// The news of a device from one session.
+/// The data that a device reported in one session.
 pub(crate) struct Statement {
     pub(crate) device: Path,
-    /// The new address at which it can be asked for a session.
+    /// The new connection request address.
     pub(crate) trigger_address: Option<String>,
     pub(crate) objects: Vec<Object>,
     pub(crate) position: Option<Position>,
-    /// Parameters for management objects that applications have made.
+    /// Parameters for the management objects that applications created.
     pub(crate) parameters: Vec<(WantedObject, Vec<(String, String)>)>,
-    /// The version of its software, if the device was asked what it is.
+    /// The software version, if the session queried the device's description.
     pub(crate) described_software: Option<String>,
 }
 
-/// A statement with objects that the device was asked for, or the reasons why it does not show them.
+/// A `Statement` together with the objects that were read from the device, or the faults that prevented reading them.
 pub(crate) struct News {
     pub(crate) statement: Statement,
     pub(crate) objects: Vec<ObjectNews>,
@@ -53,11 +53,12 @@ pub(crate) struct News {
     pub(crate) tables: Vec<TableReport>,
 }
 
-/// A management object that applications have made, with what the device says of it.
+/// A management object that an application created, with the device's report for it.
 pub(crate) struct ObjectNews {
     pub(crate) object: WantedObject,
     pub(crate) report: ObjectReport,
-    /// Parameters that a request writes at the same moment. It comes first, because it would take the others away.
+    /// Parameters that an application's request is writing concurrently. That write must come first, because it would
+    /// remove the other parameters.
     pub(crate) changed_values: Vec<(String, String)>,
 }
 
@@ -67,13 +68,13 @@ impl From<Statement> for News {
     }
 }
 
-/// Writes the statements of devices.
+/// Queues device reports and writes them to the tree.
 pub(crate) struct Writer {
     client: Client,
     sessions: Arc<Sessions>,
     metrics: Arc<DeviceMetrics>,
     permits: Semaphore,
-    /// Number of the newest unwritten statement of each device.
+    /// Sequence number of each device's newest unwritten report.
     newest: Mutex<HashMap<Path, u64>>,
     count: AtomicU64,
 }
@@ -86,12 +87,13 @@ impl Writer {
         Arc::new(Writer { client, sessions, metrics, permits, newest, count })
     }
 
-    /// Returns true if no further session should begin now.
+    /// Returns true if new sessions should be rejected.
     pub(crate) fn is_full(&self) -> bool {
         self.newest.lock().len() >= WAITING_MAX
     }
 
-    /// Writes a statement. Returns when that is done, or after `wait_max`; then it goes on alone, even if the device hangs up.
+    /// Writes a report. Returns on completion or after `wait_max`; the write then continues in the background, even if
+    /// the device disconnects.
     pub(crate) async fn write(self: &Arc<Writer>, scl: Scl, news: impl Into<News>, wait_max: Duration) {
         let news = news.into();
         let statement = &news.statement;
@@ -99,25 +101,26 @@ impl Writer {
             return self.record_stored(statement);
         }
         if statement.described_software.is_some() {
-            // The next session may replace this statement before its turn, so it has to describe the device as well.
+            // The next session may replace this report while it is queued, so that session must describe the device
+            // too.
             self.sessions.forget_description(&statement.device);
         }
         let number = self.count.fetch_add(1, Ordering::Relaxed);
         self.newest.lock().insert(statement.device.clone(), number);
         let writer = Arc::clone(self);
         let task = tokio::spawn(async move { writer.write_in_turn(&scl, &news, number).await });
-        // It has logged how it ended.
+        // The task logs its own result.
         let _ = timeout(wait_max, task).await;
     }
 
     async fn write_in_turn(&self, scl: &Scl, news: &News, number: u64) {
-        // Nobody closes it.
+        // The semaphore is never closed.
         let _permit = self.permits.acquire().await;
         let statement = &news.statement;
         let device = &statement.device;
         let is_newest = || self.newest.lock().get(device) == Some(&number);
         if !is_newest() {
-            // The device has said it all again meanwhile.
+            // A newer report has superseded this one.
             return;
         }
         let tree = Tree { client: &self.client, scl, deadline: Instant::now() + WITHIN };
@@ -129,7 +132,7 @@ impl Writer {
             Ok(()) => self.record_stored(statement),
             Err(why) => {
                 self.metrics.sessions.unstored.inc();
-                warn!(%device, why, "what a device says of itself was not stored");
+                warn!(%device, why, "failed to store a device report");
             }
         }
     }
@@ -156,7 +159,7 @@ impl News {
 impl Tree<'_> {
     async fn write_all(&self, News { statement, objects, tables }: &News) -> Result<(), String> {
         let device = &statement.device;
-        // First its address, so that whoever finds the device in the tree can wake it.
+        // Write the address first, so that the device can be woken as soon as it appears in the tree.
         if let Some(address) = &statement.trigger_address {
             self.write_trigger_address(device, address).await?;
         }
@@ -181,7 +184,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_device_whose_description_waits_is_asked_again_what_it_is() {
+    async fn a_device_is_described_again_while_its_description_is_queued() {
         let silent_node = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
         let nodes = vec![silent_node.local_addr().expect("bound").to_string()];
         let client =

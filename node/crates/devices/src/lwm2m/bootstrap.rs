@@ -1,5 +1,5 @@
-//! Bootstrap, for devices that leave the factory with a bootstrap server and nothing else: they get this SCL as their server,
-//! with the key that they have come with.
+//! Bootstrap for devices that leave the factory with only a bootstrap server. Such a device is configured to use this
+//! SCL as its server, with the key that it connected with.
 
 use super::{LwM2m, registrations::short_name};
 use banyan_coap::protocol::{Answer, Code, Link, Message, option};
@@ -36,9 +36,9 @@ impl LwM2m {
             match server.write_account(&link).await {
                 Ok(()) => {
                     server.metrics.lwm2m.bootstrapped.inc();
-                    info!(endpoint, source = %link.address(), "a device was bootstrapped");
+                    info!(endpoint, source = %link.address(), "bootstrapped an LwM2M device");
                 }
-                Err(why) => warn!(endpoint, source = %link.address(), why, "a device was not bootstrapped"),
+                Err(why) => warn!(endpoint, source = %link.address(), why, "failed to bootstrap an LwM2M device"),
             }
         };
         Answer {

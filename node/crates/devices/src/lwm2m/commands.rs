@@ -1,6 +1,6 @@
-//! The commands of a device: those that execute a resource, and the update of its firmware.
+//! LwM2M commands: executing a resource, and updating the firmware.
 //!
-//! An update has no state at the edge. Each session looks at the device's object 5, and does what that asks for.
+//! The edge keeps no state for an update. Each session reads the device's object 5 and takes the next step based on it.
 
 use super::session::{Reply, Session, SessionError, invalid};
 use crate::common::{commands, now};
@@ -20,29 +20,29 @@ use bytes::Bytes;
 use std::time::Duration;
 use tracing::warn;
 
-/// Limit for a package that goes through the edge.
+/// Maximum size of a package that the edge relays.
 const PACKAGE_BYTES_MAX: usize = 16 << 20;
 const FETCHED_WITHIN: Duration = Duration::from_secs(60);
-/// The time for a command that was sent, unless its argument `minutes` says it.
+/// Timeout in minutes for a sent command, unless its `minutes` argument overrides it.
 const MINUTES: u64 = 60;
 
-/// The end of a command; `None` while it runs.
+/// The result of a command; `None` while it is running.
 type End = Option<Result<(), Fault>>;
 
 impl Session<'_> {
-    /// Sends the commands that wait, and looks at those that run. `has_registered`: the device has just started.
+    /// Sends the pending commands and checks the running ones. `has_registered` means that the device has just started.
     pub(super) async fn run_commands(&mut self, has_registered: bool) -> Result<(), SessionError> {
         let mut is_updating = false;
         for command in commands::of_session(&self.state.commands) {
             let is_download = command.kind == CommandKind::Download;
             let end = match &command.send_record {
                 None if command.is_cancelled => Some(Err(invalid("cancelled before it was sent".to_owned()))),
-                // A restart would end the update, and so would another one.
+                // A reboot or a second update would abort the running update.
                 None if is_updating => None,
                 None if is_download => self.begin_update(&command).await?,
                 None => self.execute(&command).await?,
                 Some(_) if is_download => self.follow_update(&command).await?,
-                // Its answer was lost, or the device restarted before it had sent one.
+                // The response was lost, or the device rebooted before sending it.
                 Some(_) if has_registered && argument(&command, "resource").is_none() => Some(Ok(())),
                 Some(_) => None,
             };
@@ -87,7 +87,7 @@ impl Session<'_> {
             Ok(entries) => entries,
             Err(fault) => return Ok(Some(Err(fault))),
         };
-        // Keeps the package's share of the edge's memory.
+        // Holds the package's reservation in the edge's memory budget.
         let mut share = Share::default();
         let (resource, value) = if firmware::needs_push(&entries, url) {
             match self.fetch(url, &mut share).await? {
@@ -98,7 +98,7 @@ impl Session<'_> {
             (1, Value::Text(url.to_owned()))
         };
         let version = self.firmware_version().await?;
-        // The blocks and the result of an earlier attempt would be taken for those of this one.
+        // Blocks and results of an earlier attempt would be mistaken for those of this one.
         if [3, 5].iter().any(|resource| objects::integer(&entries, *resource).is_some_and(|value| value != 0))
             && let Err(Fault { code, text }) = self.clear_update().await?
         {
@@ -117,7 +117,8 @@ impl Session<'_> {
         self.advance_update(command, false).await
     }
 
-    /// Reads the object; resource by resource if the device refuses the whole.
+    /// Reads the Firmware Update object, falling back to single resources if the device rejects reading the whole
+    /// instance.
     async fn read_update(&mut self) -> Reply<Vec<Entry>> {
         if let Ok(entries) = self.read(&update(&[])).await? {
             return Ok(Ok(entries));
@@ -133,7 +134,7 @@ impl Session<'_> {
         Ok(Ok(entries))
     }
 
-    /// Ends an update by an empty URI, or by an empty package if the device takes no URI.
+    /// Resets an update by writing an empty URI, or an empty package if the device rejects the URI.
     async fn clear_update(&mut self) -> Reply<Message> {
         match self.write(&update(&[1]), &Value::Text(String::new())).await? {
             Ok(response) => Ok(Ok(response)),
@@ -159,9 +160,9 @@ impl Session<'_> {
         let entries = match self.read_update().await? {
             Ok(entries) => entries,
             Err(_) if has_new_version => return Ok(Some(Ok(()))),
-            // A device that installs may refuse for a while.
+            // A device may reject reads while it is installing.
             Err(Fault { code, text }) => {
-                warn!(device = %self.device.path, code, why = text, "the state of a firmware update cannot be read");
+                warn!(device = %self.device.path, code, why = text, "failed to read the state of a firmware update");
                 return Ok(is_overdue(command)
                     .then(|| Err(Fault { code, text: format!("outcome unknown: {text}") })));
             }
@@ -183,7 +184,7 @@ impl Session<'_> {
         Ok(objects::text(&entries, 3).unwrap_or_default())
     }
 
-    /// Fetches a package for a device. While the edge has no memory for it, the command waits.
+    /// Downloads a package for a device. The command stays pending while the edge's memory budget is exhausted.
     async fn fetch(&self, url: &str, share: &mut Share) -> Reply<Vec<u8>> {
         let fetch = async {
             let request = http::Request::get(url).body(Bytes::new()).map_err(|error| error.to_string())?;
@@ -198,7 +199,7 @@ impl Session<'_> {
                 if package.len() + part.len() > PACKAGE_BYTES_MAX {
                     return Err(format!("more than {PACKAGE_BYTES_MAX} octets"));
                 }
-                // It is copied once more when it is sent.
+                // Reserve twice the size, because the package is copied when it is sent.
                 if let Err(refusal) = self.server.budget.grow(share, 2 * (package.len() + part.len())) {
                     return Ok(Err(SessionError::Tree(refusal.info)));
                 }
@@ -216,7 +217,7 @@ impl Session<'_> {
     }
 }
 
-/// Returns a path in the object Firmware Update.
+/// Returns a path within the Firmware Update object.
 pub(super) fn update(below: &[u16]) -> ResourcePath {
     ResourcePath::of(&[&[5, 0], below].concat())
 }

@@ -16,7 +16,7 @@ use banyan_model::Entity;
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
 
-/// What the LwM2M server needs besides the cluster.
+/// The dependencies of the LwM2M server, apart from the cluster.
 pub(crate) struct LwM2mSetup {
     pub(crate) settings: Coap,
     pub(crate) resources: Arc<Resources>,

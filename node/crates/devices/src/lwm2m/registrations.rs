@@ -1,4 +1,5 @@
-//! Register, Update and De-register. The management object `registration` holds what a device has said, and expires with it.
+//! Register, Update and De-register. The management object `registration` stores a device's registration and expires
+//! with it.
 
 use super::{LwM2m, session::Needs};
 use crate::common::{
@@ -16,11 +17,11 @@ use tracing::info;
 
 const NAME: &str = "registration";
 const NAMESPACE: &str = "urn:banyan:lwm2m";
-/// Zephyr takes no longer id of a registration.
+/// Maximum length of a registration id that Zephyr accepts.
 const ID_CHARACTERS_MAX: usize = 32;
-/// Time beyond its lifetime for which a registration stays: the repetitions of an update may take so long.
+/// Grace period after a registration's lifetime, which covers the retransmissions of an update.
 const GRACE_SECONDS: i64 = 93;
-/// Stands for a lifetime of 0, which has no end.
+/// Replaces a lifetime of 0, which means unlimited.
 const LIFETIME_MAX: u32 = 365 * 86_400;
 
 impl LwM2m {
@@ -40,7 +41,7 @@ impl LwM2m {
         };
         if self.permits.available_permits() == 0 || self.writer.is_full() {
             self.metrics.sessions.full.inc();
-            return Err("too many devices at once".to_owned());
+            return Err("too many concurrent device sessions".to_owned());
         }
         if !self.store_registration(&path, &registration, link).await? {
             if path.segments().len() > 2 {
@@ -48,13 +49,13 @@ impl LwM2m {
                     &registration.endpoint,
                     link,
                     Code::FORBIDDEN,
-                    "its attachedDevice does not exist",
+                    "the device's attachedDevice does not exist",
                 ));
             }
             self.create_scl(&path).await?;
             self.store_registration(&path, &registration, link).await?;
         }
-        info!(device = %path, endpoint = registration.endpoint, source = %link.address(), "a device has registered by LwM2M");
+        info!(device = %path, endpoint = registration.endpoint, source = %link.address(), "LwM2M device registered");
         self.metrics.lwm2m.registered.inc();
         self.metrics.strangers.remove(&stranger(&registration.endpoint), link.address());
         let mut response = Message::new(Code::CREATED);
@@ -98,25 +99,26 @@ impl LwM2m {
             return Ok(not_registered());
         }
         check_status(&answer)?;
-        info!(device = %path, source = %link.address(), "a device has deregistered");
+        info!(device = %path, source = %link.address(), "LwM2M device deregistered");
         self.metrics.lwm2m.deregistered.inc();
         self.memory.lock().devices.pop(&path);
         Ok(Message::new(Code::DELETED).into())
     }
 
-    /// Returns the scl or attachedDevice that a key or an address has proved; in open mode the scl of this name.
+    /// Returns the scl or attachedDevice that a key or address authenticated. In open mode, falls back to the scl with
+    /// this name.
     pub(super) fn device_of(&self, name: &str, entity: Option<Entity>) -> Result<Path, &'static str> {
         match entity {
-            Some(entity) => self.scl.local_path(&entity.0).filter(is_device).ok_or("its key is for no scl"),
-            None if !self.is_open => Err("it has no key, and its address is not in [[coap.plain]]"),
+            Some(entity) => self.scl.local_path(&entity.0).filter(is_device).ok_or("the device's key does not belong to an scl"),
+            None if !self.is_open => Err("the device has no key, and its address is not in [[coap.plain]]"),
             None if name.is_empty() || short_name(name) != name => {
-                Err("ep: a device without a key needs a name")
+                Err("ep: a device without a key needs an endpoint name")
             }
             None => Ok(Path::scl_base().child("scls").child(name)),
         }
     }
 
-    /// Refuses a device for good, and tells the operator.
+    /// Rejects a device with an error response, and adds it to the list of rejected devices.
     pub(crate) fn refuse(&self, endpoint: &str, link: &Link, code: Code, why: &str) -> Answer {
         self.metrics.lwm2m.refused.inc();
         self.metrics.strangers.add(&stranger(endpoint), endpoint, link.address(), &format!("LwM2M: {why}"));
@@ -138,8 +140,8 @@ impl LwM2m {
         }
     }
 
-    /// Writes a registration with the present contact. It has no accessRightID, so it follows that of the device. Returns false if
-    /// the tree does not have the device.
+    /// Stores a registration with the current contact details. It has no accessRightID, so it inherits that of the
+    /// device. Returns false if the device is not in the tree.
     pub(super) async fn store_registration(
         &self,
         device: &Path,
@@ -184,7 +186,8 @@ impl LwM2m {
     async fn create_scl(&self, path: &Path) -> Result<(), String> {
         let id = path.name().unwrap_or_default();
         let mut scl = Representation::new(ResourceType::Scl);
-        // The device has no resources of its own, and ETSI M2M does not know LwM2M.
+        // The link and protocol type are placeholders: the device hosts no resources, and ETSI M2M does not define
+        // LwM2M.
         let link = format!("http://{}.invalid/m2m", hash(id));
         for (name, text) in
             [("sclId", id), ("link", &link), ("mgmtProtocolType", "OMA_DM"), ("sclType", "GSCL")]
@@ -199,7 +202,7 @@ impl LwM2m {
     }
 }
 
-/// Returns a name that an scl and the id of a registration can have: the text itself, if it can.
+/// Returns a name that is valid both for an scl and as a registration id: the text itself if possible, or else a hash.
 pub(super) fn short_name(text: &str) -> String {
     let is_plain = text.len() <= ID_CHARACTERS_MAX
         && text.starts_with(|c: char| c.is_ascii_alphanumeric())

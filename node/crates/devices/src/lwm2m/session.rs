@@ -1,5 +1,5 @@
-//! One round of requests to a device: what it is, the changes that applications wait for, its commands, the objects that
-//! applications want to see, and its observations.
+//! One round of requests to a device. It reads the description, applies pending changes, sets up observations, reads
+//! the objects that applications requested, and runs commands.
 
 use super::{Device, LwM2m};
 use crate::common::{trace::Trace, writer::Statement};
@@ -19,19 +19,20 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
-/// A device that was heard within this time is taken to listen.
+/// A device that sent a message within this time is assumed to be awake.
 const HEARD_LATELY: Duration = Duration::from_secs(2);
 
-/// The command that executes any resource, and its type: that of the least harmful one, the trigger of an update.
+/// Name and type of the command that executes an arbitrary resource. The type is the least harmful one, which triggers
+/// a registration update.
 const EXECUTE: (&str, &str) = ("execute", "SCHEDULEINFORM");
 
-/// The work for a device that no task in the tree stands for.
+/// Pending work for a device that has no corresponding task in the tree.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Needs {
-    /// It has registered, so it is asked what it is.
+    /// The device has registered, so its description must be read.
     pub(super) description: bool,
     pub(super) observations: bool,
-    /// The objects that have parameters already are read again.
+    /// Objects that already have parameters must be read again.
     pub(super) objects: bool,
 }
 
@@ -39,7 +40,7 @@ impl Needs {
     pub(super) const ALL: Needs = Needs { description: true, observations: true, objects: true };
 }
 
-/// The reason why a session ends early. What is left is done in the next one.
+/// Error that aborts a session. The next session does the remaining work.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SessionError {
     #[error(transparent)]
@@ -48,7 +49,7 @@ pub(super) enum SessionError {
     Tree(String),
 }
 
-/// The device's answer to a request: what it has sent, or why it refuses.
+/// The device's response to a request: its content or a fault.
 pub(super) type Reply<T> = Result<Result<T, Fault>, SessionError>;
 
 pub(super) struct Session<'a> {
@@ -81,17 +82,17 @@ impl<'a> Session<'a> {
                 match error {
                     SessionError::Device(_) => {
                         self.server.metrics.lwm2m.silent.inc();
-                        debug!(device = %device.path, %error, "the tasks of a device wait for its next message");
+                        debug!(device = %device.path, %error, "deferred the tasks of a device until its next message");
                     }
                     SessionError::Tree(_) => {
                         self.server.metrics.sessions.unstored.inc();
-                        warn!(device = %device.path, %error, "a session ends: the cluster did not answer");
+                        warn!(device = %device.path, %error, "aborted a device session: the cluster did not respond");
                     }
                 }
                 let needs = &mut device.contact.lock().needs;
                 needs.description |= self.needs.description;
                 needs.observations |= self.needs.observations;
-                // So the next message of the device begins another session.
+                // This makes the device's next message start another session.
                 needs.objects = true;
             }
         }
@@ -104,7 +105,7 @@ impl<'a> Session<'a> {
         self.state = state.map_err(|error| SessionError::Tree(error.to_string()))?;
         self.trace = Trace::take(&mut self.state.changes);
         let has_registered = self.needs.description;
-        // Somebody who only wakes it waits for a sign of life. A device without an address has not been described.
+        // A plain wake request waits for a sign of life. A device without an address has not been described yet.
         let is_woken = !self.trace.change_numbers.is_empty() || self.state.changes.iter().any(is_empty);
         let lacks_address = self.state.trigger_address.is_none() && self.device.path.segments().len() == 2;
         if has_registered || is_woken || lacks_address {
@@ -154,7 +155,7 @@ impl<'a> Session<'a> {
         self.server.tree().add_command(path, EXECUTE).await.map_err(SessionError::Tree)
     }
 
-    /// Reads the object Device; resource by resource if the device knows only text.
+    /// Reads the Device object, falling back to single resources if the device supports only plain text.
     async fn read_device(&mut self) -> Result<Vec<Entry>, SessionError> {
         let instance = ResourcePath::of(&[3, 0]);
         if !self.registration.objects.iter().any(|path| path.ids()[0] == 3) {
@@ -174,12 +175,12 @@ impl<'a> Session<'a> {
         for (name, text) in &change.parameters {
             let path = ResourcePath::parse(name).filter(|path| path.ids().len() >= 3);
             let Some((value, path)) = path.and_then(|path| Some((self.value(&path, text)?, path))) else {
-                return Ok(Err(invalid(format!("{name}: is no resource, or {text:?} is not of its type"))));
+                return Ok(Err(invalid(format!("{name}: not a valid resource path, or {text:?} does not match the resource's type"))));
             };
             if let Err(fault) = self.write(&path, &value).await? {
                 return Ok(Err(fault));
             }
-            // No update tells of a lifetime that the server has written.
+            // The device sends no Update for a lifetime that the server wrote.
             if let ([1, _, 1], Some(lifetime)) = (path.ids(), text.trim().parse().ok()) {
                 self.registration.lifetime = lifetime;
                 self.device.contact.lock().registration.lifetime = lifetime;
@@ -234,7 +235,7 @@ impl<'a> Session<'a> {
                 .flat_map(|change| &change.parameters)
                 .any(|(name, _)| name.starts_with(original))
         };
-        // The request that has changed an object writes it.
+        // Skip changed objects, which the request that changed them writes.
         let mut wanted = self.state.objects.clone();
         wanted.retain(|object| (self.needs.objects || !object.is_filled) && !is_changed(&object.original));
         for object in wanted {
@@ -254,10 +255,11 @@ impl<'a> Session<'a> {
         Ok(())
     }
 
-    /// Records that the device now gets something that it must get only once, if it listens. Returns false if it must not.
+    /// Checks that the device is awake, then records that it is about to receive an at-most-once operation. Returns
+    /// false if the operation must not be sent.
     pub(super) async fn record_start(&mut self, key: &str, software: &str) -> Result<bool, SessionError> {
         if self.device.contact.lock().last_heard.elapsed() > HEARD_LATELY {
-            // Any answer will do.
+            // Any response shows that the device is awake.
             drop(self.read(&ResourcePath::of(&[3, 0, 0])).await?);
         }
         let server = self.server;
@@ -275,7 +277,7 @@ impl<'a> Session<'a> {
 
     pub(super) async fn read(&mut self, path: &ResourcePath) -> Reply<Vec<Entry>> {
         let mut request = Message::new(Code::GET);
-        // Every device of 1.0 has it; later ones choose.
+        // Every LwM2M 1.0 device supports TLV. Later versions choose their own format.
         if self.registration.version == "1.0" && path.ids().len() < 3 {
             request.set_number(option::ACCEPT, TLV);
         }
@@ -298,7 +300,7 @@ impl<'a> Session<'a> {
         self.request(request, path).await
     }
 
-    /// Sends a request to a path of the device, by the way that it has used last.
+    /// Sends a request for a path to the device, over the link that it used last.
     pub(super) async fn request(&mut self, mut request: Message, path: &ResourcePath) -> Reply<Message> {
         let target = format!("{}{path}", self.registration.root);
         target
@@ -306,14 +308,14 @@ impl<'a> Session<'a> {
             .filter(|segment| !segment.is_empty())
             .for_each(|segment| request.add(option::URI_PATH, segment.to_owned()));
         let method = ["GET", "POST", "PUT", "DELETE"][usize::from(request.code.0 - 1)];
-        self.trace.add_sent(&format!("{method} {target}, {} octets", request.payload.len()));
+        self.trace.add_sent(&format!("{method} {target}, {} bytes", request.payload.len()));
         let link = self.device.contact.lock().link.clone();
         let response = match link.exchange(request, self.server.limits).await {
             Err(LinkError::Blocks(why)) => return Ok(Err(invalid(format!("{path}: {why}")))),
             response => response?,
         };
         self.device.contact.lock().last_heard = Instant::now();
-        self.trace.add_received(&format!("{}, {} octets", response.code, response.payload.len()));
+        self.trace.add_received(&format!("{}, {} bytes", response.code, response.payload.len()));
         if response.code.is_success() {
             return Ok(Ok(response));
         }
@@ -328,7 +330,7 @@ impl<'a> Session<'a> {
     }
 }
 
-/// Returns the fault of something that was not sent, or of an answer that cannot be read.
+/// Returns the fault for a request that was not sent, or for a response that cannot be parsed.
 pub(super) fn invalid(text: String) -> Fault {
     Fault { code: Code::BAD_REQUEST.to_string(), text }
 }
@@ -337,7 +339,7 @@ fn is_empty(change: &ParameterChange) -> bool {
     change.parameters.is_empty() && change.deleted.is_none()
 }
 
-/// Returns a value without the characters that no document can have.
+/// Formats a value without the control characters that XML does not allow.
 fn printable(value: &Value) -> String {
     value.to_string().chars().filter(|c| !c.is_control() || c.is_whitespace()).collect()
 }

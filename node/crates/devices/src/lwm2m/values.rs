@@ -1,4 +1,4 @@
-//! The values that devices report, by notifications or by Send: they become readings in containers of the device's scl.
+//! Stores the values that devices report with notifications or Send, as readings in containers of the device's scl.
 
 use super::{
     LwM2m,
@@ -15,25 +15,25 @@ use std::{collections::BTreeMap, sync::Arc};
 use tokio::time::Instant;
 use tracing::warn;
 
-/// Limit of resources that are observed at one device.
+/// Maximum number of observed resources per device.
 const OBSERVED_MAX: usize = 64;
-/// Limit of containers that one message fills.
+/// Maximum number of containers that one message writes to.
 const CONTAINERS_MAX: usize = 64;
-/// The value of a sensor, and its unit.
+/// Resource ids of a sensor's value and unit.
 const SENSOR_VALUE: u16 = 5_700;
 const SENSOR_UNIT: u16 = 5_701;
 
-/// A resource that a device was asked to report.
+/// An observed resource of a device.
 #[derive(Clone)]
 pub(super) struct Observation {
     device: Path,
     path: ResourcePath,
-    /// The unit that the device has named.
+    /// The unit that the device reported.
     unit: Option<String>,
 }
 
 impl Session<'_> {
-    /// Observes the resources that fill containers, and the state of an update that runs.
+    /// Observes the resources that are mapped to containers, and the state of a running firmware update.
     pub(super) async fn observe_all(&mut self) -> Result<(), SessionError> {
         let tokens = std::mem::take(&mut self.device.contact.lock().tokens);
         tokens.iter().for_each(|token| drop(self.server.memory.lock().observations.pop(token)));
@@ -65,7 +65,7 @@ impl Session<'_> {
     ) -> Result<(), SessionError> {
         let token: [u8; 8] = rand::random();
         let observation = Observation { device: self.device.path.clone(), path: path.clone(), unit };
-        // Before the request, because a notification may overtake its answer.
+        // Register the token first, because a notification may overtake the response.
         self.device.contact.lock().tokens.push(token);
         self.server.memory.lock().observations.put(token, observation.clone());
         let mut request = Message::new(Code::GET);
@@ -84,7 +84,8 @@ impl Session<'_> {
 }
 
 impl LwM2m {
-    /// Takes a notification. Returns false if it is not known here, is above a rate limit, or could not be stored.
+    /// Handles a notification. Returns false if its token is unknown, it exceeds a rate limit, or it could not be
+    /// stored.
     pub(crate) async fn notified(
         self: &Arc<Self>,
         mut notification: Message,
@@ -96,7 +97,7 @@ impl LwM2m {
             let observation =
                 memory.observations.get(&<[u8; 8]>::try_from(&notification.token[..]).ok()?)?.clone();
             let device = Arc::clone(memory.devices.get(&observation.device)?);
-            // Its address may be new; its key may not.
+            // The device's address may have changed, but its key must not.
             let sender = self.device_of(device.path.name()?, entity).ok()?;
             (sender == device.path).then_some((observation, device))
         };
@@ -127,11 +128,11 @@ impl LwM2m {
         };
         result
             .await
-            .inspect_err(|why| warn!(device = %observation.device, why, "a value was not stored"))
+            .inspect_err(|why| warn!(device = %observation.device, why, "failed to store an LwM2M value"))
             .is_ok()
     }
 
-    /// Takes the values that a device sends by itself.
+    /// Handles a Send request, in which a device pushes values.
     pub(super) async fn take_values(
         self: &Arc<Self>,
         request: &Message,
@@ -148,7 +149,7 @@ impl LwM2m {
             None => None,
         };
         let Some((path, registration)) = path.zip(registration) else {
-            return refuse("register or update first");
+            return refuse("the device is not registered; send Register or Update first");
         };
         let format = request.number(option::CONTENT_FORMAT);
         let entries = match lwm2m::read(format, &ResourcePath::default(), &request.payload, &self.resources) {
@@ -183,12 +184,12 @@ impl LwM2m {
             }
             Err(error) => Err(error.to_string()),
         };
-        // The same message would be refused again, so it is acknowledged.
-        result.unwrap_or_else(|why| warn!(%device, %path, why, "a value was refused"));
+        // Acknowledge the notification anyway, because a retransmission would be rejected again.
+        result.unwrap_or_else(|why| warn!(%device, %path, why, "rejected an LwM2M value"));
         Ok(())
     }
 
-    /// Stores values. The inner error says why they are refused; after the outer one they may be sent again.
+    /// Stores values. The inner error is a permanent rejection; after the outer error, the device may retry.
     async fn store_values(&self, device: &Path, entries: Vec<Entry>) -> Result<Result<(), String>, String> {
         let mut containers = BTreeMap::<String, Vec<Json>>::new();
         for entry in entries {
@@ -196,9 +197,9 @@ impl LwM2m {
             containers.entry(container.name.clone()).or_default().push(senml(container, entry));
         }
         if containers.len() > CONTAINERS_MAX {
-            return Ok(Err(format!("values for more than {CONTAINERS_MAX} containers")));
+            return Ok(Err(format!("the message has values for more than {CONTAINERS_MAX} containers")));
         }
-        // An attached device has no containers; those of its gateway have its name first.
+        // An attached device has no containers, so it uses its gateway's, prefixed with its name.
         let scl = Path::from_segments(device.segments()[..2].to_vec());
         let prefix = device.segments().get(3).map(|name| format!("{name}-")).unwrap_or_default();
         let tree = self.tree();
@@ -225,8 +226,8 @@ impl LwM2m {
         Ok(Ok(()))
     }
 
-    /// Creates a container for the values of a device. Without an accessRightID it follows that of the device's scl. The gateway of
-    /// an attached device need not be a managed device, so its accessRightID is copied.
+    /// Creates a container for the values of a device. Without an accessRightID, it inherits that of the device's scl.
+    /// The gateway of an attached device need not be a managed device, so its accessRightID is copied.
     async fn create_container(&self, device: &Path, scl: &Path, path: &Path) -> Result<(), String> {
         let tree = self.tree();
         let mut container = Representation::new(ResourceType::Container);
@@ -243,7 +244,7 @@ impl LwM2m {
     }
 }
 
-/// Returns a value as a record of SenML.
+/// Converts a value to a SenML record.
 fn senml(container: Container, entry: Entry) -> Json {
     let value = match entry.value {
         DeviceValue::Integer(number) => ("v", number.into()),

@@ -1,6 +1,8 @@
-//! Reads the messages of devices. Whoever has not logged in sends short ones; a device may list its whole data model.
+//! Reads request bodies from devices. Unauthenticated clients are limited to short messages, but a device may list its
+//! whole data model.
 //!
-//! A message that is too long is read to its end all the same, but not kept: some devices see no answer before they have sent everything.
+//! An oversized message is read to the end and discarded, because some devices read no response until they have sent
+//! everything.
 
 use super::service::Devices;
 use crate::{
@@ -19,19 +21,19 @@ use std::time::Duration;
 use tokio::{sync::SemaphorePermit, time::timeout};
 use tracing::warn;
 
-/// Limit for a message, in octets.
+/// Maximum size of a message from an unauthenticated client, in bytes.
 const MESSAGE_BYTES_MAX: usize = 256 << 10;
-/// Limit for a message of a device that has logged in.
+/// Maximum size of a message from an authenticated device.
 const LONG_BYTES_MAX: usize = 4 << 20;
-/// Most octets of a message that is not kept.
+/// Maximum number of bytes that are read from a discarded message.
 const IGNORED_BYTES_MAX: usize = 64 << 20;
 const MESSAGE_WITHIN: Duration = Duration::from_secs(30);
 
 /// The body of a request.
 pub(crate) enum Intake<'a> {
-    /// All of it, with the turn that a long one has.
+    /// The complete body, with the permit that a large body holds.
     Whole(Bytes, Option<SemaphorePermit<'a>>),
-    /// It was too long to be kept.
+    /// The body was too large and was discarded.
     TooLong,
 }
 
@@ -39,7 +41,7 @@ impl Devices {
     /// Reads the body of a request.
     ///
     /// # Errors
-    /// The response to one that cannot be read.
+    /// Returns the response to send if the body cannot be read.
     pub(crate) async fn read_message(
         &self,
         scl: &Scl,
@@ -48,12 +50,12 @@ impl Devices {
         peer: &Peer,
     ) -> Result<Intake<'_>, Box<Response>> {
         let refuse = |status, why: &'static str| {
-            warn!(source = %peer.address, why, "a message of a device was refused");
+            warn!(source = %peer.address, why, "rejected a device message");
             Box::new(plain(status, why))
         };
         let encoding = head.headers.get(header::CONTENT_ENCODING).and_then(|value| value.to_str().ok());
         if encoding.is_some_and(|encoding| !encoding.trim().eq_ignore_ascii_case("identity")) {
-            // With this status a device sends plain text from then on.
+            // This status makes a device stop compressing its messages.
             let mut response =
                 refuse(StatusCode::UNSUPPORTED_MEDIA_TYPE, "compressed messages are not accepted");
             response.headers_mut().insert(header::ACCEPT_ENCODING, HeaderValue::from_static("identity"));
@@ -61,12 +63,12 @@ impl Devices {
         }
         match timeout(MESSAGE_WITHIN, self.collect(scl, head, body, peer)).await {
             Ok(Some(intake)) => Ok(intake),
-            Ok(None) => Err(refuse(StatusCode::BAD_REQUEST, "the message has no end")),
-            Err(_) => Err(refuse(StatusCode::REQUEST_TIMEOUT, "the message did not come in time")),
+            Ok(None) => Err(refuse(StatusCode::BAD_REQUEST, "the message is incomplete or too large")),
+            Err(_) => Err(refuse(StatusCode::REQUEST_TIMEOUT, "timed out reading the message")),
         }
     }
 
-    /// Returns `None` if the connection breaks, or the body goes on and on.
+    /// Returns `None` if the connection breaks or the body exceeds `IGNORED_BYTES_MAX`.
     async fn collect(&self, scl: &Scl, head: &Parts, mut body: Incoming, peer: &Peer) -> Option<Intake<'_>> {
         let mut buffer = BytesMut::new();
         let mut permit = None;
@@ -94,7 +96,7 @@ impl Devices {
         Some(if is_kept { Intake::Whole(buffer.freeze(), permit) } else { Intake::TooLong })
     }
 
-    /// Returns true for a request within a session, and for one that proves its device.
+    /// Returns true if a request belongs to a session or carries valid device credentials.
     async fn has_logged_in(&self, scl: &Scl, head: &Parts, peer: &Peer) -> bool {
         self.sessions.has(&sessions::numbers(&head.headers))
             || !oma_dm::is_dm(&head.headers)

@@ -1,7 +1,7 @@
-//! The guard's checks on the listeners for devices.
+//! The guard's checks on the device listeners.
 //!
-//! A request that would open a session is rejected above a rate limit, and the device retries later. A request within a session
-//! waits for its turn instead, because a session of many requests would otherwise never finish.
+//! Above a rate limit, a request that would open a session is rejected, and the device retries later. A request within
+//! a session is delayed instead, because a session with many requests would otherwise never finish.
 
 use super::service::Devices;
 use crate::common::{plain, sessions};
@@ -29,7 +29,7 @@ impl Devices {
             .map_err(|rejection| retry_later(&rejection))
     }
 
-    /// Waits until a device may send a further request of its session, and counts it.
+    /// Waits until the rate limit allows another request in a device's session, and counts it.
     pub(crate) async fn wait_for_turn(&self, scl: &Scl, device: &Path) {
         self.guard.wait_entity(scl, &Entity(scl.address(device))).await;
     }

@@ -1,4 +1,4 @@
-//! Says why devices cannot connect by TLS. The log is the only place where their operator can learn it.
+//! Logs why devices fail the TLS handshake. The log is the only place where an operator can see this.
 
 use banyan_net::{AcceptFuture, Channel, tls::has_nothing_in_common};
 use parking_lot::Mutex;
@@ -11,16 +11,16 @@ use std::{
 use tokio::net::TcpStream;
 use tracing::warn;
 
-/// Time for which an address is not named again. Scanners knock all day.
+/// Minimum time between log messages for one address, because port scanners connect constantly.
 const SILENCE: Duration = Duration::from_secs(3_600);
-/// Limit of the addresses that are named in this time.
+/// Maximum number of addresses that are logged within that time.
 const SOURCES_MAX: usize = 100;
 
 /// The channel of `devices.listen_tls`.
 #[derive(Debug)]
 pub(super) struct DeviceTls {
     channel: Arc<dyn Channel>,
-    /// True if it accepts old suites.
+    /// True if legacy cipher suites are accepted.
     is_old: bool,
     log_times: Mutex<HashMap<IpAddr, Instant>>,
 }
@@ -30,7 +30,7 @@ impl DeviceTls {
         DeviceTls { channel, is_old, log_times: Mutex::default() }
     }
 
-    /// Returns true if the device of this address is to be named now.
+    /// Returns true if a failure from this address should be logged now.
     fn should_log(&self, source: IpAddr) -> bool {
         let mut log_times = self.log_times.lock();
         log_times.retain(|_, since| since.elapsed() < SILENCE);
@@ -51,11 +51,11 @@ impl Channel for DeviceTls {
                 && self.should_log(address.ip())
             {
                 if self.is_old {
-                    warn!(source = %address, %failure, "a device has no cipher suite that is accepted")
+                    warn!(source = %address, %failure, "device offers no accepted cipher suite")
                 } else {
                     warn!(
                         source = %address, %failure,
-                        "a device has no cipher suite that is accepted; devices.old_suites = true accepts older ones"
+                        "device offers no accepted cipher suite; set devices.old_suites = true to accept legacy suites"
                     )
                 }
             }
@@ -74,7 +74,7 @@ mod tests {
     use banyan_net::Plain;
 
     #[test]
-    fn an_address_is_named_once() {
+    fn an_address_is_logged_once() {
         let tls = DeviceTls::new(Arc::new(Plain), false);
         let source = |last| IpAddr::from([192, 0, 2, last]);
         assert!(tls.should_log(source(1)) && !tls.should_log(source(1)) && tls.should_log(source(2)));

@@ -20,14 +20,14 @@ use tokio::time::Instant;
 /// The management server for devices.
 pub(crate) struct Devices {
     pub(crate) client: Client,
-    /// Time limit for requests to the tree.
+    /// Timeout for requests to the tree.
     pub(crate) timeout: Duration,
     pub(crate) guard: Arc<Guard>,
     /// The address of the listener without TLS, as configured.
     pub(crate) plain_address: Option<SocketAddr>,
     pub(crate) logins: Arc<Logins>,
     pub(crate) mapping: Arc<Mapping>,
-    /// True if devices behind NAT can be asked for sessions.
+    /// True if connection requests can be sent to devices behind NAT.
     pub(crate) takes_datagrams: bool,
     pub(crate) sessions: Arc<Sessions>,
     pub(crate) writer: Arc<Writer>,
@@ -53,21 +53,21 @@ impl Service for Devices {
             return *response;
         }
         if head.method != Method::POST {
-            let mut response = plain(StatusCode::METHOD_NOT_ALLOWED, "only POST");
+            let mut response = plain(StatusCode::METHOD_NOT_ALLOWED, "only POST is allowed");
             response.headers_mut().insert(header::ALLOW, HeaderValue::from_static("POST"));
             return response;
         }
         let Some(scl) = self.scl() else {
-            return try_later("the cluster is not found yet");
+            return try_later("the edge is not connected to the cluster yet");
         };
         let too_large = StatusCode::PAYLOAD_TOO_LARGE;
         let (body, _permit) = match self.read_message(&scl, &head, body, peer).await {
             Ok(Intake::Whole(body, permit)) => (body, permit),
             Ok(Intake::TooLong) if oma_dm::is_dm(&head.headers) => {
-                return plain(too_large, "a message has at most 256 KiB");
+                return plain(too_large, "the message exceeds 256 KiB");
             }
             Ok(Intake::TooLong) => {
-                return self.skip_message(&scl, &head, peer, too_large, "it is too long").await;
+                return self.skip_message(&scl, &head, peer, too_large, "the message is too large").await;
             }
             Err(response) => return *response,
         };

@@ -1,9 +1,9 @@
-//! The port for devices behind NAT: they learn and keep their address outside by STUN, and are asked for sessions from here,
-//! because a NAT lets nobody else in.
+//! The UDP port for devices behind NAT. Devices discover their public address and keep it alive with STUN. Connection
+//! requests are sent from the same port, because a NAT drops datagrams from any other source.
 //!
-//! A NAT may give a device another port at any time. The device says so in its next STUN request, long before its address in
-//! the tree is right again, but not who it is. So a device is also asked at the new ports of its NAT. The others there ignore a
-//! request that is not signed for them.
+//! A NAT may assign a device a new port at any time. The device reports the change in its next STUN request, long
+//! before its address in the tree is updated, but it does not identify itself there. A connection request is therefore
+//! also sent to the NAT's new ports. Other devices behind the NAT ignore a request that is not signed for them.
 
 use banyan_coap::protocol::{DatagramPath, DatagramSocket};
 use banyan_management::cwmp::{connection_request, stun_answer};
@@ -21,34 +21,34 @@ use tokio::{net::UdpSocket, time::sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
-/// Longest datagram that is read.
+/// Maximum size of a received datagram.
 const DATAGRAM_BYTES_MAX: usize = 1_500;
-/// A datagram may be lost. A device takes only the first of the same ones.
+/// Number of times that a request is sent, because datagrams can be lost. Devices ignore duplicates.
 const COPIES: usize = 3;
 const COPY_PAUSE: Duration = Duration::from_millis(200);
-/// Pause after an error of the socket.
+/// Delay after a socket error.
 const ERROR_PAUSE: Duration = Duration::from_millis(100);
 
-/// Octets of a STUN message before its attributes.
+/// Size of the STUN header, in bytes.
 const STUN_HEAD: usize = 20;
-/// Attribute of a device whose NAT has given it another address (TR-069 annex G).
+/// The attribute with which a device reports that its NAT binding has changed (TR-069 annex G).
 const BINDING_CHANGE: [u8; 2] = [0xC0, 0x02];
-/// Limits of the addresses outside, and of the new ports of each, in memory.
+/// Maximum number of cached public addresses, and of new ports per address.
 const NATS_MAX: NonZeroUsize = NonZeroUsize::new(100_000).expect("more than 0");
 const NEW_PORTS_MAX: usize = 16;
 
-/// The port for datagrams.
+/// The UDP port for STUN and connection requests.
 pub(crate) struct DatagramPort {
     /// `None` if devices behind NAT are not served.
     socket: Option<DatagramSocket>,
     local_address: SocketAddr,
     nats: Nats,
-    /// User and password of boxes that keep their own for connection requests, by whatever way these come.
+    /// User and password for devices that keep their own connection request credentials, for any transport.
     pub(crate) box_login: Option<(String, String)>,
 }
 
 impl DatagramPort {
-    /// `box_login`: the credentials of boxes that keep their own.
+    /// Binds the port. `box_login` holds the credentials for devices that keep their own.
     pub(crate) async fn bind(
         address: SocketAddr,
         box_login: Option<(String, String)>,
@@ -59,18 +59,18 @@ impl DatagramPort {
         Ok(DatagramPort { socket: Some(socket), local_address, ..DatagramPort::closed(box_login) })
     }
 
-    /// Returns a port that serves nobody behind NAT.
+    /// Returns a disabled port, which serves no devices behind NAT.
     pub(crate) fn closed(box_login: Option<(String, String)>) -> DatagramPort {
         let local_address = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
         DatagramPort { socket: None, local_address, nats: Nats::default(), box_login }
     }
 
-    /// Returns its address; `None` if it is closed.
+    /// Returns the local address; `None` if the port is disabled.
     pub(crate) fn address(&self) -> Option<SocketAddr> {
         self.socket.as_ref().map(|_| self.local_address)
     }
 
-    /// Answers STUN binding requests.
+    /// Responds to STUN binding requests.
     pub(crate) async fn serve(self: Arc<DatagramPort>, stop: CancellationToken) {
         let Some(socket) = &self.socket else { return };
         let mut datagram = [0; DATAGRAM_BYTES_MAX];
@@ -87,18 +87,19 @@ impl DatagramPort {
                     let Some((answer, to)) = stun_answer(request, path.peer, local_address) else { continue };
                     self.nats.record(path, tells_change(request));
                     if let Err(error) = socket.send(&answer, path_to(to, path.local)).await {
-                        debug!(%error, %to, "a STUN answer was not sent");
+                        debug!(%error, %to, "failed to send a STUN response");
                     }
                 }
                 Err(error) => {
-                    warn!(%error, "no datagrams from devices");
+                    warn!(%error, "failed to receive a datagram on devices.listen_udp");
                     sleep(ERROR_PAUSE).await;
                 }
             }
         }
     }
 
-    /// Asks the device at this address to open a session. `login`: what it should know. Returns false without a port.
+    /// Sends a connection request, signed with `login`, to the device at this address. Returns false if the port is
+    /// disabled.
     pub(crate) async fn request_connection(
         &self,
         address: SocketAddr,
@@ -134,7 +135,7 @@ fn path_to(peer: SocketAddr, local: Option<IpAddr>) -> DatagramPath {
     path
 }
 
-/// Returns true for a binding request of a device that has got another address outside.
+/// Returns true if a binding request reports that the device's public address has changed.
 fn tells_change(request: &[u8]) -> bool {
     let mut attributes = request.get(STUN_HEAD..).unwrap_or_default();
     while let Some((head, rest)) = attributes.split_first_chunk::<4>() {
@@ -151,9 +152,9 @@ struct Nats(Mutex<LruCache<IpAddr, Nat>>);
 
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 struct Nat {
-    /// The address of this machine that its devices send to. The NAT drops datagrams from any other.
+    /// The local address that the NAT's devices send to. The NAT drops datagrams from any other.
     local: Option<IpAddr>,
-    /// Ports that it has recently assigned to devices; the newest comes last.
+    /// Ports that the NAT has recently assigned to devices, newest last.
     new_ports: VecDeque<u16>,
 }
 
@@ -164,7 +165,7 @@ impl Default for Nats {
 }
 
 impl Nats {
-    /// Records a binding request. `has_changed`: the device reports that it has got another port.
+    /// Records a binding request. `has_changed` means that the device reports a new port.
     fn record(&self, path: DatagramPath, has_changed: bool) {
         if path.local.is_none() && !has_changed {
             return;

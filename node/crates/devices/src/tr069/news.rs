@@ -1,7 +1,8 @@
-//! The news of a session for the tree: where its device can be woken, what it is, and the objects that applications want to see.
+//! Collects what a session writes to the tree: the device's connection request address, its description, and the
+//! objects that applications requested.
 //!
-//! An object is written only if the device was asked for all of it. What the Inform carries anyway, and what was read for a change,
-//! is a part, and would take the place of the rest.
+//! An object is written only if all of it was read. The parameters in the Inform and those read for a change are a
+//! subset, which would replace the rest.
 
 use super::{CONNECTION_REQUESTS, PUBLIC_ADDRESS};
 use crate::common::{
@@ -13,11 +14,11 @@ use banyan_management::cwmp::{ObjectReport, Session, UNKNOWN_NAME};
 use banyan_model::query::{DeviceState, WantedObject};
 use http::Uri;
 
-/// Beginnings of addresses that an operator has given to a device: they stay.
+/// URI schemes of addresses that an operator assigned to a device. These addresses are never overwritten.
 const OF_OPERATORS: [&str; 2] = ["tel:", "sms:"];
 
-/// Returns the objects that a device is asked for: those without parameters first, and those that applications change. A session
-/// may end before the last one, so the others begin with another one each time.
+/// Returns the objects to read from a device, starting with those that have no parameters yet or that applications are
+/// changing. A session may end early, so the remaining objects start at a random position each time.
 pub(super) fn objects_to_read(state: &DeviceState, describes: bool) -> Vec<String> {
     let is_urgent = |object: &&WantedObject| !object.is_filled || !changes_in(object, state).is_empty();
     let (mut objects, mut others): (Vec<_>, Vec<_>) = state.objects.iter().partition(is_urgent);
@@ -29,7 +30,8 @@ pub(super) fn objects_to_read(state: &DeviceState, describes: bool) -> Vec<Strin
     objects.into_iter().map(|object| object.original.clone()).collect()
 }
 
-/// Returns the news of a session that has ended. `takes_datagrams`: a device behind NAT can be woken at its address outside.
+/// Returns the report of a finished session. `takes_datagrams` means that a device behind NAT can be woken at its
+/// public address.
 pub(super) fn of_session(open: OpenSession, takes_datagrams: bool) -> News {
     let OpenSession { device, session, state, describes, .. } = open;
     let is_scl = device.segments().len() == 2;
@@ -52,16 +54,16 @@ pub(super) fn of_session(open: OpenSession, takes_datagrams: bool) -> News {
     News { objects: objects.collect(), tables, statement }
 }
 
-/// Returns what the tree shall show of an object; `None`: what it shows stays.
+/// Returns the new content of an object in the tree; `None` to keep the current content.
 fn report(session: &Session, object: &WantedObject) -> Option<ObjectReport> {
     let report = session.object(&object.original);
-    // The device may have had no time for an object that it has.
+    // A transient fault does not mean that the device lacks the object.
     let is_certain = |report: &ObjectReport| {
         report.fault.as_ref().is_none_or(|fault| fault.code == UNKNOWN_NAME || !report.parameters.is_empty())
     };
     match report {
         Some(report) if is_certain(&report) || !object.is_filled => Some(report),
-        // A part is more than nothing.
+        // Partial content is better than none.
         None if !object.is_filled => {
             let parameters = session.parameters_of(&object.original);
             (!parameters.is_empty()).then_some(ObjectReport { parameters, fault: None })
@@ -70,7 +72,8 @@ fn report(session: &Session, object: &WantedObject) -> Option<ObjectReport> {
     }
 }
 
-/// Returns the parameters of an object that applications have changed in this session. Their own requests write them first.
+/// Returns the parameters of an object that applications changed in this session. The applications' requests write them
+/// first.
 fn changes_in(object: &WantedObject, state: &DeviceState) -> Vec<(String, String)> {
     let changes = state.changes.iter().flat_map(|change| &change.parameters);
     let values = changes.filter_map(|(name, value)| {
@@ -80,8 +83,8 @@ fn changes_in(object: &WantedObject, state: &DeviceState) -> Vec<(String, String
     values.collect()
 }
 
-/// Returns the new address at which a device can be asked for a session; `None` if it stays. `url` is for HTTP, and `public_address`
-/// for datagrams; a device behind NAT has another host there.
+/// Returns a device's new connection request address; `None` if it is unchanged. `url` is for HTTP and `public_address`
+/// for UDP. The device is behind NAT if their hosts differ.
 fn trigger_address(
     url: Option<&str>,
     public_address: Option<&str>,
@@ -100,7 +103,7 @@ fn trigger_address(
             let is_behind_nat = url.is_none_or(|url| host(url) != host(&datagram_address));
             if is_behind_nat { datagram_address } else { url?.to_owned() }
         }
-        // The device was not asked for it.
+        // This session did not query the public address.
         None if stored_address.is_some_and(|address| address.starts_with(DATAGRAM_SCHEME)) => return None,
         _ => url?.to_owned(),
     };
@@ -113,7 +116,7 @@ mod tests {
     use banyan_model::{Path, query::ParameterChange};
 
     #[test]
-    fn a_device_behind_nat_is_asked_at_its_address_outside() {
+    fn a_device_behind_nat_is_woken_at_its_public_address() {
         let (inside, datagrams) = ("http://10.0.0.2:7547/x", "udp://198.51.100.1:4660");
         for (url, public_address, stored_address, expected) in [
             (Some(inside), None, None, Some(inside)),
@@ -132,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn new_and_changed_objects_are_asked_for_first() {
+    fn new_and_changed_objects_are_read_first() {
         let object = |original: &str, is_filled| WantedObject {
             path: Path::default(),
             original: original.to_owned(),

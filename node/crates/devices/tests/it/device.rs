@@ -31,13 +31,13 @@ const NOT_ACCEPTABLE: Code = Code::new(4, 6);
 /// A way in which real devices deviate from the standard.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Quirk {
-    /// It reads only single resources, as text, and names no format.
+    /// Supports only reads of single resources, as text without a Content-Format.
     OnlyText,
-    /// It responds twice: correctly with the token, and then with an error without it.
+    /// Responds twice: correctly with the token, and then with an error without it.
     RespondsTwice,
-    /// It reports a written temperature before it responds to the Write.
+    /// Reports a written temperature before responding to the Write.
     NotifiesFirst,
-    /// It rejects blocks above its size, instead of asking for smaller ones.
+    /// Rejects blocks above its size instead of negotiating a smaller one.
     RejectsLargeBlocks,
 }
 
@@ -49,14 +49,14 @@ pub(crate) struct Device {
 
 pub(crate) struct State {
     pub(crate) server: SocketAddr,
-    /// The path of its registration.
+    /// The path of the device's registration.
     pub(crate) location: String,
     pub(crate) values: BTreeMap<String, Value>,
     /// Tokens by the observed path.
     pub(crate) observations: HashMap<String, Bytes>,
-    /// Method, path and payload of each request that it has received.
+    /// Method, path and payload of each received request.
     pub(crate) requests: Vec<(Code, String, Bytes)>,
-    /// The methods and paths that it rejects.
+    /// The methods and paths to reject.
     pub(crate) rejections: Vec<(Code, &'static str)>,
     pub(crate) package: Vec<u8>,
     pub(crate) block_bytes: usize,
@@ -64,7 +64,7 @@ pub(crate) struct State {
     pub(crate) is_awake: bool,
     /// True if a download stays unfinished.
     pub(crate) is_slow_to_download: bool,
-    /// The number of datagrams that have arrived, also while it slept.
+    /// The number of received datagrams, including those that arrived during sleep.
     pub(crate) datagrams: usize,
     socket: UdpSocket,
     /// Former sockets stay bound, so that datagrams to them vanish as they do at a NAT.
@@ -186,7 +186,7 @@ impl Device {
         response.code
     }
 
-    /// Returns a request to its registration.
+    /// Returns a request to the device's registration.
     pub(crate) fn to_registration(&self, code: Code) -> Message {
         message(code, &self.state().location)
     }
@@ -203,13 +203,13 @@ impl Device {
         self.receiver = spawn_receiver(&self.state);
     }
 
-    /// Waits until it has neither sent nor received anything for this long.
+    /// Waits until the device has been idle for this long.
     pub(crate) async fn wait_for_silence(&self, duration: Duration) {
         assert!(duration < TIMEOUT);
         until("the session ends", || self.state().last_activity.elapsed() > duration).await;
     }
 
-    /// Returns the payloads of the requests with this method and path that it has received.
+    /// Returns the payloads of the received requests with this method and path.
     pub(crate) fn received(&self, code: Code, path: &str) -> Vec<Bytes> {
         let state = self.state();
         let requests = state.requests.iter().filter(|request| request.0 == code && request.1 == path);
@@ -366,7 +366,7 @@ impl State {
         self.package.truncate(block.offset);
         self.package.extend(&request.payload);
         let mut response = reply(request, if block.has_more { Code::CONTINUE } else { Code::CHANGED });
-        // It acknowledges the number of the block, with its own size.
+        // Acknowledge the block number, but with the device's own block size.
         Block { offset: block.offset / block.size * size, size, ..block }
             .write(option::BLOCK1, &mut response);
         self.respond(response);

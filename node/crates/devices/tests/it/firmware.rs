@@ -1,4 +1,4 @@
-//! Firmware updates by object 5.
+//! Firmware updates through object 5.
 
 use crate::{
     device::{DELIVERY_METHOD, Device, PACKAGE, PACKAGE_URI, Quirk, UPDATE, UPDATE_RESULT, UPDATE_STATE},
@@ -53,7 +53,7 @@ fn firmware_is_pushed_in_the_blocks_that_the_device_wants() {
             .await;
             scl.wait_for_success(&scl.execute(name, "download", &[("url", &url)]).await).await;
             assert!(device.state().package == package, "{name} has received another package");
-            // Larger datagrams vanish in some networks.
+            // Some networks drop larger datagrams.
             assert_eq!(device.received(Code::PUT, PACKAGE).iter().map(Bytes::len).max(), Some(512));
         }
     });

@@ -1,4 +1,4 @@
-//! Values of devices are stored, and applications change their objects.
+//! Storing device values, and changing device objects from applications.
 
 use crate::{
     device::{Device, TEMPERATURE, message, with_senml},
@@ -31,7 +31,7 @@ fn sent_values_keep_their_time_and_unit() {
 }
 
 #[test]
-fn values_of_an_unknown_version_and_beside_an_invalid_one_are_kept() {
+fn values_of_an_unknown_version_and_next_to_an_invalid_one_are_kept() {
     with_scl(async |scl| {
         let device = Device::new(scl, "new");
         assert_eq!(device.register_objects("", r#"</3303>;ver="9.9",</3303/0>"#).await, Code::CREATED);

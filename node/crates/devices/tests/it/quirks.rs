@@ -1,4 +1,4 @@
-//! Devices that do not behave as the standard says.
+//! Devices that deviate from the standard.
 
 use crate::{
     device::{Device, Quirk, REBOOT, message},
@@ -8,7 +8,7 @@ use banyan_coap::protocol::{Code, option};
 use serde_json::json;
 
 #[test]
-fn a_device_that_knows_only_text_appears() {
+fn a_device_that_supports_only_text_is_described() {
     with_scl(async |scl| {
         let _device =
             Device::registered(scl, "plain", "", |device| device.quirk = Some(Quirk::OnlyText)).await;
@@ -17,7 +17,7 @@ fn a_device_that_knows_only_text_appears() {
 }
 
 #[test]
-fn the_first_of_two_responses_counts() {
+fn the_first_of_two_responses_wins() {
     with_scl(async |scl| {
         let device =
             Device::registered(scl, "twice", "", |device| device.quirk = Some(Quirk::RespondsTwice)).await;

@@ -59,7 +59,7 @@ fn a_device_is_observed_again_after_each_registration() {
         device.state().observations.clear();
         device.state().set(TEMPERATURE, 7.5);
         assert_eq!(device.register("").await, Code::CREATED);
-        // The server does not order a notification after the response to Observe while it is storing that.
+        // The server does not order a notification after an Observe response that it is still storing.
         scl.wait_for_temperature("forgetful", 7.5).await;
         device.state().change(TEMPERATURE, 8.5);
         scl.wait_for_temperature("forgetful", 8.5).await;
@@ -67,7 +67,7 @@ fn a_device_is_observed_again_after_each_registration() {
 }
 
 #[test]
-fn a_sleeper_gets_its_command_once_at_another_address_and_edge_after_a_lost_update() {
+fn a_sleeping_device_gets_its_command_once_at_another_address_and_edge_after_a_lost_update() {
     let seconds = env::var("BANYAN_SLEEP_SECONDS").map_or(1, |seconds| seconds.parse().unwrap());
     with_scl(async |scl| {
         let mut device = Device::registered(scl, "sleeper", "&Q", |_| {}).await;
@@ -79,7 +79,7 @@ fn a_sleeper_gets_its_command_once_at_another_address_and_edge_after_a_lost_upda
 
         device.move_port();
         device.state().server = scl.coap[1];
-        // It misses the response, and retransmits the update.
+        // The device misses the response and retransmits the update.
         let update = device.to_registration(Code::POST);
         let datagrams = device.state().datagrams;
         device.state().send(&update);

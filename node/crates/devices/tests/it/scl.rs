@@ -1,4 +1,4 @@
-//! An SCL of one node and its edges in this process, and the requests of an application to it.
+//! An in-process SCL with one node and two edges, and helpers that send an application's requests to it.
 
 use banyan_edge::Edge;
 use banyan_http::{Client, ClientConfig};
@@ -144,7 +144,7 @@ impl Scl {
         self.wait_for_text(&latest, &format!("\"v\":{value}")).await;
     }
 
-    /// Creates a mgmtObj that shows an object of the device, and returns its path.
+    /// Creates a mgmtObj that mirrors a device object, and returns its path.
     pub(crate) async fn show(&self, device: &str, original: &str) -> String {
         let objects = format!("/m2m/scls/{device}/mgmtObjs");
         let body = json!({"mgmtObj": {"id": "object", "moID": "urn:oma:lwm2m", "originalMO": original}});

@@ -1,7 +1,7 @@
-//! The latest failures to wake devices, for operators: `banyan ctl device show`.
+//! Recent failures to wake devices, which `banyan ctl device show` displays.
 //!
-//! They are in the edge's memory and reach the nodes with its report, in the list of refused devices. There they have
-//! [`NO_OUI`] in place of the manufacturer's number, the id of the scl as serial number, and no source.
+//! The failures are kept in the edge's memory and reach the nodes in its report, as entries in the list of rejected
+//! devices. Such an entry has [`NO_OUI`] as its OUI, the scl id as its serial number, and no source.
 
 use super::WakeError;
 use banyan_edge_core::metrics::Strangers;
@@ -11,12 +11,12 @@ use banyan_program::error_chain::with_causes;
 use http::StatusCode;
 use std::net::{Ipv4Addr, SocketAddr};
 
-/// Marks a failure. No manufacturer has this number, and `banyan ctl` knows it.
+/// Marks an entry as a wake failure. No manufacturer has this OUI, and `banyan ctl` recognizes it.
 const NO_OUI: &str = "wake";
-/// Limit of failures in the list, which has 100 places and is for refused devices first.
+/// Maximum number of failures in the list, which holds 100 entries and is mainly for rejected devices.
 const FAILURES_MAX: usize = 30;
 
-/// Keeps the reason why a device was not woken, and forgets it when it was. Returns true if the reason is a new one.
+/// Records why a device could not be woken, or clears the entry on success. Returns true if the reason is new.
 pub(super) fn record(strangers: &Strangers, device: &Path, answer: &Result<StatusCode, WakeError>) -> bool {
     let nowhere = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
     let id =
@@ -27,8 +27,8 @@ pub(super) fn record(strangers: &Strangers, device: &Path, answer: &Result<Statu
     strangers.remove(&id(scl), nowhere);
     let why = match answer {
         Ok(status) if status.is_success() => return false,
-        Ok(StatusCode::UNAUTHORIZED) => "the device refuses the credentials".to_owned(),
-        Ok(status) => format!("the device answers {status}"),
+        Ok(StatusCode::UNAUTHORIZED) => "the device rejected the credentials".to_owned(),
+        Ok(status) => format!("the device responded with status {status}"),
         Err(error) => with_causes(error),
     };
     let index = failures.iter().position(|failure| failure.serial_number == scl);
@@ -53,8 +53,8 @@ mod tests {
         let reasons = || strangers.list().into_iter().map(|failure| failure.why).collect::<Vec<_>>();
         assert!(record(&strangers, &scl(1), &Err(WakeError::NoPort)));
         assert!(record(&strangers, &scl(1), &Ok(StatusCode::UNAUTHORIZED)));
-        assert!(!record(&strangers, &scl(1), &Ok(StatusCode::UNAUTHORIZED)), "that is known");
-        assert_eq!(reasons(), ["the device refuses the credentials"]);
+        assert!(!record(&strangers, &scl(1), &Ok(StatusCode::UNAUTHORIZED)), "the reason is not new");
+        assert_eq!(reasons(), ["the device rejected the credentials"]);
         record(&strangers, &scl(1), &Ok(StatusCode::OK));
         assert!(reasons().is_empty());
         let stranger = DeviceId { serial_number: "s".to_owned(), ..DeviceId::default() };
