@@ -1,14 +1,14 @@
-//! Answers the challenge of a device to a connection request.
+//! Responds to the challenge with which a device authenticates a connection request.
 //!
-//! An answer has only what the challenge has: devices refuse a `qop` that they did not ask for, and a long `cnonce`. A device
-//! may offer several logins, in one header or in several. Digest comes first, since Basic shows the password to everybody on the
-//! way.
+//! The response includes only the fields that the challenge calls for, because devices reject an unrequested `qop` and
+//! a long `cnonce`. A device may offer several schemes, in one header or in several. Digest is preferred, since Basic
+//! exposes the password to eavesdroppers.
 
 use crate::login::hash;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use std::collections::HashMap;
 
-/// Characters of a `cnonce`.
+/// Length of a `cnonce`, in characters.
 const CLIENT_NONCE: usize = 8;
 const SEPARATORS: [char; 3] = [' ', '\t', ','];
 
@@ -18,14 +18,14 @@ pub struct Challenges(Vec<Challenge>);
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Challenge {
-    /// In lower case.
+    /// The scheme, in lower case.
     scheme: String,
-    /// By their names in lower case.
+    /// The fields, keyed by lower-case name.
     fields: HashMap<String, String>,
 }
 
-/// Returns the Authorization header that answers a WWW-Authenticate header; `None` if it has neither Basic nor Digest.
-/// `uri`: path and query of the request. `random`: hexadecimal digits.
+/// Returns the Authorization header for a WWW-Authenticate header; `None` if it offers neither Basic nor Digest. `uri`
+/// is the request's path and query, and `random` is a string of hexadecimal digits.
 pub fn answer(challenge: &str, user: &str, password: &str, uri: &str, random: &str) -> Option<String> {
     Challenges::read([challenge]).answer(user, password, uri, random)
 }
@@ -36,8 +36,8 @@ impl Challenges {
         Challenges(headers.into_iter().flat_map(read).collect())
     }
 
-    /// Returns the Authorization header for the first challenge that can be answered. Basic is used only if the device has
-    /// nothing else. `uri`: path and query of the request. `random`: hexadecimal digits.
+    /// Returns the Authorization header for the first supported challenge. Basic is used only if the device does not
+    /// offer Digest. `uri` is the request's path and query, and `random` is a string of hexadecimal digits.
     pub fn answer(&self, user: &str, password: &str, uri: &str, random: &str) -> Option<String> {
         if self.offers("digest") {
             return self.digest(user, password, uri, random);
@@ -46,7 +46,7 @@ impl Challenges {
         self.offers("basic").then(|| format!("Basic {}", credentials()))
     }
 
-    /// Does the same with a password that the device itself must not learn: never by Basic.
+    /// Returns the Authorization header for Digest only, for a password that the device must not learn.
     pub fn digest(&self, user: &str, password: &str, uri: &str, random: &str) -> Option<String> {
         self.0.iter().find_map(|challenge| challenge.digest(user, password, uri, random))
     }
@@ -61,7 +61,7 @@ impl Challenge {
         self.fields.get(name).map_or("", String::as_str)
     }
 
-    /// Returns the answer to a Digest challenge whose algorithm is known.
+    /// Returns the response to a Digest challenge with a supported algorithm.
     fn digest(&self, user: &str, password: &str, uri: &str, random: &str) -> Option<String> {
         let is_session = match self.field("algorithm").to_ascii_lowercase().as_str() {
             "" | "md5" => false,
@@ -103,8 +103,8 @@ impl Challenge {
     }
 }
 
-/// Reads a header with one challenge or several: `Basic realm="a, b", Digest realm=c nonce="d"`. Some devices leave the commas
-/// out, so a word without `=` begins the next challenge.
+/// Parses a header with one or more challenges: `Basic realm="a, b", Digest realm=c nonce="d"`. Some devices omit the
+/// commas, so a word without `=` starts the next challenge.
 fn read(header: &str) -> Vec<Challenge> {
     let mut challenges: Vec<Challenge> = Vec::new();
     let mut rest = header.trim_start_matches(SEPARATORS);
@@ -138,7 +138,7 @@ mod tests {
     use crate::login::fields;
 
     #[test]
-    fn an_answer_has_only_what_was_asked_for() {
+    fn a_response_has_only_the_fields_that_the_challenge_calls_for() {
         let ask = |challenge: &str| answer(challenge, "u", "p", "/cr?id=1", "0123456789abcdef");
         let secret = hash("u:box:p");
         let asked = hash("GET:/cr?id=1");
@@ -162,7 +162,7 @@ mod tests {
         assert_eq!(ask("Bearer"), None);
     }
     #[test]
-    fn the_first_digest_with_a_known_algorithm_is_answered() {
+    fn the_first_digest_with_a_known_algorithm_is_used() {
         let sha = "Digest realm=\"b, c\", nonce=\"1\", algorithm=SHA-256";
         let md5 = "Digest realm=\"b\", nonce=\"2\", algorithm=MD5";
         let basic = "Basic realm=\"b\"";

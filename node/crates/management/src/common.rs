@@ -1,6 +1,6 @@
-//! The identities, commands and faults of devices, in all protocols.
+//! Device identities, commands and faults, shared by all protocols.
 
-/// The identity of a device, as it states it.
+/// The identity that a device claims.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[allow(missing_docs)]
 pub struct DeviceId {
@@ -10,40 +10,40 @@ pub struct DeviceId {
     pub serial_number: String,
 }
 
-/// A failure, in the words of the device.
+/// A failure, as the device reports it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Fault {
-    /// The code of CWMP, not that of SOAP.
+    /// The CWMP fault code, not the SOAP one.
     pub code: String,
-    /// Its text, with all parameters that it names.
+    /// The fault text, including all parameters that the fault names.
     pub text: String,
 }
 
-/// A command of an application, as the tree stores it.
+/// An application's command, as stored in the tree.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Command {
-    /// Its name, by which the device reports its end.
+    /// The command's name, which the device cites when it reports completion.
     pub key: String,
-    /// The order to the device.
+    /// The operation to execute.
     pub kind: CommandKind,
     /// Names and values.
     pub arguments: Vec<(String, String)>,
-    /// `None`: it waits to be sent.
+    /// `None` if the command has not been sent yet.
     pub send_record: Option<SendRecord>,
-    /// True if its issuer has cancelled it.
+    /// True if the issuer has canceled the command.
     pub is_cancelled: bool,
 }
 
 /// The record of a command that was sent.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SendRecord {
-    /// Seconds since 1970.
+    /// Unix time in seconds.
     pub at: u64,
-    /// The device's software then.
+    /// The device's software version at that time.
     pub software: String,
 }
 
-/// An order to a device: `cmdType` of a mgmtCmd.
+/// The operation of a command: the `cmdType` of a mgmtCmd.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[allow(missing_docs)]
 pub enum CommandKind {
@@ -56,13 +56,13 @@ pub enum CommandKind {
     ChangeSoftware,
 }
 
-/// The end of a command.
+/// The result of a finished command.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CommandEnd {
-    /// Its name.
+    /// The command's name.
     pub key: String,
-    /// `None` if it succeeded.
+    /// `None` if the command succeeded.
     pub fault: Option<Fault>,
-    /// Further results by name.
+    /// Additional results, by name.
     pub results: Vec<(&'static str, String)>,
 }

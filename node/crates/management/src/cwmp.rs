@@ -1,4 +1,4 @@
-//! TR-069 (CWMP 1.0 to 1.4), the side of the management server.
+//! The server side of TR-069 (CWMP 1.0 to 1.4).
 
 mod datagram;
 mod message;

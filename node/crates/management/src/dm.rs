@@ -1,13 +1,12 @@
-//! OMA DM 1.2 and 1.3, the side of the management server.
+//! The server side of OMA DM 1.2 and 1.3.
 //!
-//! In reading order: `element` is the model of a message, with `wbxml` as its second encoding; `login` proves each end to
-//! the other; `message` reads what a device sends; `session` answers it; `work` gives it the commands of applications, and
-//! `edits` changes its nodes; `notification` wakes a
-//! device.
+//! In reading order: `element` is the message model, with `wbxml` as its second encoding; `login` implements mutual
+//! authentication; `message` parses what a device sends; `session` responds to it; `work` sends the applications'
+//! commands; `edits` changes the device's nodes; and `notification` wakes a device.
 //!
 //! ```text
-//! device: login, DevInfo, alerts -> server: status, its own login, commands
-//! device: statuses, results      -> server: more commands, or only a status: the end
+//! device: credentials, DevInfo, alerts -> server: status, its own credentials, commands
+//! device: statuses, results            -> server: more commands, or only a status, which ends the session
 //! ```
 
 mod edits;

@@ -1,7 +1,8 @@
-//! XML as devices write it: with any prefix, declared or not, and with characters that XML does not allow.
+//! A lenient parser for the XML that devices send, which may have undeclared prefixes and characters that XML does not
+//! allow.
 //!
-//! Only the local names count. Entities other than the five of XML, DOCTYPE and processing instructions are refused, and so
-//! is a document that is too deep or has too many elements.
+//! Only local names are significant. The parser rejects entities other than the five predefined ones, DOCTYPE,
+//! processing instructions, and documents that are too deep or have too many elements.
 
 use quick_xml::{
     escape::resolve_xml_entity,
@@ -9,35 +10,35 @@ use quick_xml::{
 };
 
 const DEPTH_MAX: usize = 64;
-/// Elements that any document may have.
+/// Number of elements allowed in a document of any size.
 const ELEMENTS_MAX: usize = 10_000;
-/// A longer document may have one more for each of so many octets: the names of a data model take 30 for each element.
+/// A larger document may have one element per this many bytes. A data model listing needs about 30 bytes per element.
 const ELEMENT_OCTETS_MIN: usize = 24;
 
-/// An element with its text and its children. Attributes other than `xsi:type` are left out.
+/// An element with its text and children. Attributes other than `xsi:type` are dropped.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Element {
     /// Name without prefix.
     pub name: String,
     /// Text without the white space around it.
     pub text: String,
-    /// Its `xsi:type` without prefix; may be empty.
+    /// The `xsi:type` without its prefix; may be empty.
     pub kind: String,
-    /// Elements in it.
+    /// The child elements.
     pub children: Vec<Element>,
 }
 
-/// Reason why a document cannot be read.
+/// Error from parsing a document.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum DocumentError {
     /// The text is not well-formed.
-    #[error("not well-formed: {0}")]
+    #[error("the XML is not well-formed: {0}")]
     Syntax(String),
-    /// It has a part that is not accepted.
-    #[error("{0} is not accepted")]
+    /// The document contains a forbidden construct.
+    #[error("{0} is not allowed in the XML")]
     Forbidden(&'static str),
-    /// It is larger than any message.
-    #[error("more than {0}")]
+    /// The document exceeds a size limit.
+    #[error("the XML has more than {0}")]
     TooMuch(&'static str),
 }
 
@@ -50,7 +51,7 @@ impl Element {
         let mut reader = quick_xml::Reader::from_str(text.trim_start_matches('\u{feff}').trim_start());
         reader.config_mut().expand_empty_elements = true;
         let syntax = |error: quick_xml::Error| DocumentError::Syntax(error.to_string());
-        // The root is a child of this one.
+        // The root becomes a child of this placeholder.
         let mut open = vec![Element::default()];
         let mut elements = 0;
         let elements_max = ELEMENTS_MAX.max(text.len() / ELEMENT_OCTETS_MIN);
@@ -62,7 +63,7 @@ impl Element {
                         return Err(DocumentError::TooMuch("10,000 elements, most of them empty"));
                     }
                     if open.len() > DEPTH_MAX {
-                        return Err(DocumentError::TooMuch("64 elements in one another"));
+                        return Err(DocumentError::TooMuch("64 levels of nesting"));
                     }
                     let name = start.local_name().into_inner().to_owned();
                     open.push(Element { name, kind: kind(&start), ..Element::default() });
@@ -85,7 +86,7 @@ impl Element {
         }
         match (open.pop().map(|root| root.children), open.is_empty()) {
             (Some(mut roots), true) if roots.len() == 1 => Ok(roots.remove(0)),
-            _ => Err(DocumentError::Syntax("there is not exactly one complete element".to_owned())),
+            _ => Err(DocumentError::Syntax("expected exactly one complete root element".to_owned())),
         }
     }
 
@@ -125,7 +126,7 @@ fn resolve(reference: &BytesRef<'_>) -> Result<String, DocumentError> {
     match reference.resolve_char_ref() {
         Ok(Some(c)) => return Ok(c.to_string()),
         Ok(None) => {}
-        // A character that XML does not allow, as some devices write it.
+        // Some devices send characters that XML does not allow.
         Err(_) => return Ok(" ".to_owned()),
     }
     let text = resolve_xml_entity(reference).ok_or(DocumentError::Forbidden("an entity"))?;
@@ -137,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_count_without_their_prefixes() {
+    fn prefixes_are_ignored() {
         let text =
             "\u{feff}\n<soap-env:Envelope><x:Body> a &amp; <b/>\u{1}z&#2;</x:Body></soap-env:Envelope>";
         let read = Element::read(text).unwrap();
@@ -156,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_document_that_could_do_harm_is_refused() {
+    fn a_malformed_or_oversized_document_is_rejected() {
         let deep = format!("{}{}", "<a>".repeat(70), "</a>".repeat(70));
         let wide = format!("<a>{}</a>", "<b/>".repeat(10_001));
         for text in

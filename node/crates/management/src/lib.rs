@@ -1,11 +1,12 @@
-//! Protocols for the management of devices, without sockets and clocks (docs/device-management.md).
+//! Device management protocols, without sockets or clocks (docs/device-management.md).
 //!
-//! In reading order: [`login`] challenges a device and checks its answer, [`challenge`] answers that of a device;
-//! [`text`] and [`document`] read XML as devices write it; [`common`] has the types that all protocols share;
-//! [`cwmp`] has the messages and the session of TR-069, [`dm`] those of OMA DM, and [`lwm2m`] those of LwM2M;
-//! [`edit`] has what applications change in either; [`mapping`] translates what a device says of itself into management objects of the tree, and [`location`] has its position.
+//! In reading order: [`login`] challenges a device and verifies its response, and [`challenge`] responds to a device's
+//! challenge. [`text`] and [`document`] parse the XML that devices send. [`common`] has the types that all protocols
+//! share. [`cwmp`], [`dm`] and [`lwm2m`] implement TR-069, OMA DM and LwM2M. [`edit`] describes the changes that
+//! applications request. [`mapping`] translates a device's parameters into management objects, and [`location`] parses
+//! its position.
 //!
-//! A session takes a message and returns the answer. The edge carries both, and writes what the session has learnt into
+//! A session consumes a message and returns the response. The edge transports both, and writes the session's results to
 //! the tree.
 
 pub mod challenge;

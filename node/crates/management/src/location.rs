@@ -9,9 +9,9 @@ pub struct Position {
     pub latitude: f64,
     /// Degrees east.
     pub longitude: f64,
-    /// Radius in metres, if the device states one.
+    /// Radius in meters, if the device reports one.
     pub accuracy: Option<f64>,
-    /// The time when the device learnt it, as it writes it.
+    /// The time at which the device determined the position, as the device formats it.
     pub time: String,
 }
 
@@ -27,7 +27,7 @@ impl Position {
         Position::new(latitude, longitude, accuracy, time)
     }
 
-    /// Returns a position; `None` if there is no such place.
+    /// Returns a position; `None` if the coordinates are out of range.
     pub fn new(latitude: f64, longitude: f64, accuracy: Option<f64>, time: &str) -> Option<Position> {
         let is_place = (-90.0..=90.0).contains(&latitude) && (-180.0..=180.0).contains(&longitude);
         is_place.then(|| Position { latitude, longitude, accuracy, time: time.to_owned() })
@@ -48,7 +48,7 @@ mod tests {
 
     #[test]
     fn a_circle_and_a_point_are_positions() {
-        // After RFC 5491, section 5.2.
+        // Adapted from RFC 5491, section 5.2.
         let with = |shape: &str| {
             format!(
                 "<presence xmlns=\"urn:ietf:params:xml:ns:pidf\" xmlns:gp=\"urn:ietf:params:xml:ns:pidf:geopriv10\"><tuple><status>\

@@ -1,7 +1,8 @@
-//! HTTP authentication of devices: Digest (RFC 2617) in the dialects that they speak, and Basic.
+//! HTTP authentication of devices: Basic, and the variants of Digest (RFC 2617) that devices use.
 //!
-//! A nonce is the time under a keyed hash, so every edge with the same key accepts it, and nothing is stored for it. What
-//! hashes right for what it says of itself is right: without `qop`, with `nc` always 1, or with an empty `uri`.
+//! A nonce is a timestamp with an HMAC, so it needs no storage, and every edge with the same key accepts it. A Digest
+//! response is accepted if its hash matches its own fields, even without `qop`, with `nc` always 1, or with an empty
+//! `uri`.
 
 use aws_lc_rs::hmac;
 use base64::{Engine, prelude::BASE64_STANDARD, prelude::BASE64_URL_SAFE_NO_PAD};
@@ -12,33 +13,33 @@ use subtle::ConstantTimeEq;
 
 /// The realm of devices.
 pub const REALM: &str = "banyan";
-/// Seconds for which a nonce is good.
+/// Lifetime of a nonce, in seconds.
 const NONCE_LASTS: u64 = 300;
-/// Octets of the hash in a nonce, which has 24 characters in all: some devices keep no more than 32.
+/// Size of the HMAC in a nonce, in bytes. The whole nonce has 24 characters, because some devices store at most 32.
 const MAC_OCTETS: usize = 10;
 
-/// Makes and checks nonces.
+/// Generates and verifies nonces.
 #[derive(Debug)]
 pub struct Nonces(hmac::Key);
 
 /// State of a nonce.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Nonce {
-    /// It is good.
+    /// The nonce is valid.
     Fresh,
-    /// It was good.
+    /// The nonce has expired.
     Stale,
-    /// No edge with this key made it.
+    /// The nonce was not generated with this key.
     Unknown,
 }
 
 impl Nonces {
-    /// `secret`: the same at all edges.
+    /// Creates a generator. Edges that share `secret` accept each other's nonces.
     pub fn new(secret: &[u8]) -> Nonces {
         Nonces(hmac::Key::new(hmac::HMAC_SHA256, secret))
     }
 
-    /// Returns a nonce. `now`: seconds since 1970.
+    /// Returns a nonce. `now` is the Unix time in seconds.
     pub fn make(&self, now: u64) -> String {
         let time = now.to_be_bytes();
         let mac = hmac::sign(&self.0, &time);
@@ -81,12 +82,12 @@ pub enum Login {
     Digest(Response),
 }
 
-/// The fields of a Digest response by name, in lower case.
+/// The fields of a Digest response, keyed by lower-case name.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Response(HashMap<String, String>);
 
-/// Returns user and password for connection requests to a device, made from those by which it logs in. The password is
-/// another one, because a device keeps it readable.
+/// Derives the user and password for connection requests from a device's own credentials. The password differs, because
+/// devices store it in readable form.
 pub fn for_connection_requests(user: &str, password: &str) -> (String, String) {
     let key = hmac::Key::new(hmac::HMAC_SHA256, password.as_bytes());
     let mac = hmac::sign(&key, format!("connection request {user}").as_bytes());
@@ -113,7 +114,7 @@ impl Login {
         }
     }
 
-    /// Returns true if the user knows the password. Says nothing about the nonce.
+    /// Returns true if the credentials match the password. Does not check the nonce.
     pub fn proves(&self, method: &str, password: &str) -> bool {
         match self {
             Login::Basic { password: given, .. } => given.as_bytes().ct_eq(password.as_bytes()).into(),
@@ -127,7 +128,7 @@ impl Response {
         self.0.get(name).map_or("", String::as_str)
     }
 
-    /// Returns the nonce of the challenge that it answers.
+    /// Returns the nonce of the corresponding challenge.
     pub fn nonce(&self) -> &str {
         self.field("nonce")
     }
@@ -161,7 +162,7 @@ pub(crate) fn fields(mut text: &str) -> HashMap<String, String> {
         let rest = rest.trim_start();
         let (value, after) = match rest.strip_prefix('"') {
             Some(quoted) => quoted.split_once('"').unwrap_or((quoted, "")),
-            // Some devices leave the commas out.
+            // Some devices omit the commas.
             None => rest.split_once([',', ' ', '\t']).unwrap_or((rest, "")),
         };
         let name = name.trim_matches([' ', '\t', ',']).to_ascii_lowercase();
@@ -176,7 +177,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_nonce_is_good_at_every_edge_for_some_minutes() {
+    fn a_nonce_is_valid_at_every_edge_with_the_same_key_for_some_minutes() {
         let one = Nonces::new(b"k");
         let other = Nonces::new(b"k");
         let nonce = one.make(1_000);
@@ -190,8 +191,8 @@ mod tests {
     }
 
     #[test]
-    fn every_dialect_that_hashes_right_is_right() {
-        // RFC 2617 3.5 with another realm, and what devices make of it.
+    fn every_digest_variant_with_a_correct_hash_is_accepted() {
+        // The example in RFC 2617 3.5 with another realm, in the variants that devices send.
         let answer = |qop: &str, uri: &str| {
             let secret = hash(&format!("Mufasa:{REALM}:Circle Of Life"));
             let asked = hash(&format!("POST:{uri}"));

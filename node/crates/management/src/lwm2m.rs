@@ -1,8 +1,9 @@
-//! OMA LwM2M 1.0 and 1.1: what devices say, and what it means. The messages travel by CoAP (docs/lwm2m.md).
+//! OMA LwM2M 1.0 and 1.1: payload formats and their meaning. The messages are transported over CoAP (docs/lwm2m.md).
 //!
-//! In reading order: [`ResourcePath`] and [`Value`] are the data model, and [`Resources`] knows the type of each resource. `tlv`
-//! and `senml` are its formats, which [`read`] chooses between. [`Registration`] is how a device introduces itself. [`objects`]
-//! turns its values into management objects, and [`firmware`] follows an update.
+//! In reading order: [`ResourcePath`] and [`Value`] are the data model, and [`Resources`] defines the type of each
+//! resource. `tlv` and `senml` are the payload formats, which [`read`] chooses between. [`Registration`] holds a
+//! device's registration. [`objects`] converts device values into management objects, and [`firmware`] tracks an
+//! update.
 
 mod path;
 mod resources;
@@ -23,19 +24,19 @@ pub use value::{Entry, Kind, Value};
 
 /// The Content-Format of TLV.
 pub const TLV: u32 = 11_542;
-/// Limit of values in one payload.
+/// Maximum number of values in one payload.
 const ENTRIES_MAX: usize = 10_000;
 
-/// The reason why a payload cannot be read.
+/// Error from parsing a payload.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum PayloadError {
-    /// It has a format that is not known here.
-    #[error("Content-Format {0} is not read")]
+    /// The Content-Format is not supported.
+    #[error("Content-Format {0} is not supported")]
     Format(u32),
-    /// It is not what its format demands.
-    #[error("the payload is no {0}")]
+    /// The payload is not valid in its format.
+    #[error("the payload is not valid {0}")]
     Malformed(&'static str),
-    /// It has too many values.
+    /// The payload has too many values.
     #[error("the payload has more than {ENTRIES_MAX} values")]
     TooLong,
 }
@@ -43,7 +44,7 @@ pub enum PayloadError {
 /// Reads the values at or below `path`. A payload without a format is text.
 ///
 /// # Errors
-/// [`PayloadError`]. A single value that cannot be read is left out.
+/// [`PayloadError`]. An individual value that cannot be parsed is skipped.
 pub fn read(
     format: Option<u32>,
     path: &ResourcePath,
@@ -54,7 +55,7 @@ pub fn read(
     let mut entries = match format.unwrap_or(0) {
         0 if path.ids().len() >= 3 => single(Value::Text(String::from_utf8_lossy(payload).into_owned())),
         42 if path.ids().len() >= 3 => single(Value::Opaque(payload.to_vec())),
-        // Devices of the drafts have the shorter numbers.
+        // Devices that implement the drafts use the shorter numbers.
         TLV | 1_542 => tlv::read(path, payload, resources),
         110 | 11_543 | 1_543 | 50 => senml::read_json(path, payload),
         112 => senml::read_cbor(path, payload),

@@ -1,12 +1,13 @@
-//! Parameters of devices as attributes of the tree's management objects, by a table (`tables/parameters.csv`).
+//! Maps device parameters to attributes of management objects, as defined in a CSV file (`tables/parameters.csv`).
 //!
-//! For TR-069 the table names parameters below the root of the data model, because TR-181 and TR-098 differ in the root; for
-//! OMA DM it names nodes, which begin with `./`. Rows of the type mgmtCmd name the nodes that carry out a command. An operator's own
-//! table adds rows, for example for the battery, which no standard data model has. If an attribute has several rows, the first
-//! parameter that the device has counts, and the operator's rows come first.
+//! For TR-069, the mapping names parameters relative to the root of the data model, because TR-181 and TR-098 have
+//! different roots. For OMA DM it names nodes, which start with `./`. Rows of type mgmtCmd name the nodes that execute
+//! a command. An operator's CSV file can add rows, for example for the battery, which no standard data model covers. If
+//! an attribute has several rows, the first parameter that the device has wins, and the operator's rows come first.
 //!
-//! `{i}` in a parameter stands for the number of an object in a table of the device: each has a management object of its own.
-//! Rows of the type locationContainer name where a position stands that is no document.
+//! `{i}` in a parameter stands for an instance number in one of the device's tables; each instance gets its own
+//! management object. Rows of type locationContainer name the parameters of a position that is given as numbers instead
+//! of a document.
 
 use crate::{common::DeviceId, location::Position};
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,34 +17,34 @@ const STANDARD: &str = include_str!("../tables/parameters.csv");
 pub const COMMAND: &str = "mgmtCmd";
 /// Type of rows for a position.
 pub const POSITION: &str = "locationContainer";
-/// Attributes of such rows; the last two may be missing.
+/// Attributes of position rows; the last two are optional.
 pub const POSITION_PARTS: [&str; 4] = ["latitude", "longitude", "accuracy", "time"];
-/// Stands for the number of an object in a table.
+/// Placeholder for an instance number.
 const NUMBER: &str = "{i}";
-/// Path of the device's positions, which are no attributes.
+/// Path of the device's positions, which are not mapped to attributes.
 pub(crate) const LOCATION: &str = "DeviceInfo.Location.";
 const COLUMNS: [&str; 3] = ["type", "attribute", "parameter"];
 
-/// The table.
+/// The mapping from device parameters to attributes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Mapping(Vec<Row>);
 
-/// A row of the table.
+/// A row of the mapping.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Row {
     /// Type of the management object: `etsiMemory`.
     pub kind: String,
-    /// Its attribute.
+    /// The attribute of the management object.
     pub attribute: String,
     /// The parameter below the root, `DeviceInfo.MemoryStatus.Total`, or the node, `./DevInfo/Man`.
     pub parameter: String,
-    /// Most characters of a value; a longer one is left out.
+    /// Maximum length of a value, in characters. Longer values are skipped.
     length: usize,
     line: usize,
 }
 
 impl Row {
-    /// Returns its line number in its table, counted from 1.
+    /// Returns the row's line number in its file, starting at 1.
     pub fn line(&self) -> usize {
         self.line
     }
@@ -52,7 +53,7 @@ impl Row {
         self.parameter.starts_with("./")
     }
 
-    /// Returns the object in a table that a parameter of this row belongs to: `WiFi.Radio.1`.
+    /// Returns the table instance that a parameter matching this row belongs to, such as `WiFi.Radio.1`.
     fn instance<'a>(&self, name: &'a str) -> Option<&'a str> {
         let (before, after) = self.parameter.split_once(NUMBER)?;
         let number = name.strip_prefix(before)?.strip_suffix(after)?;
@@ -64,45 +65,46 @@ impl Row {
 /// A management object of a device.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Object {
-    /// Its type.
+    /// The resource type.
     pub kind: String,
     /// Path of the object in the device.
     pub path: String,
-    /// The object in a table that it shows, below the root: `WiFi.Radio.1`. Empty if the device has only one.
+    /// The table instance that the object represents, relative to the root: `WiFi.Radio.1`. Empty if the device has
+    /// only one.
     pub instance: String,
     /// Names and values.
     pub attributes: Vec<(String, String)>,
 }
 
-/// A mistake in a table, with its line.
+/// Error in a mapping file, with its line number.
 #[derive(Debug, thiserror::Error)]
 pub enum MappingError {
-    /// The first line has other names.
+    /// The header row lacks a required column.
     #[error(
         "line 1: expected the columns type, attribute and parameter, separated by commas, semicolons or tabs"
     )]
     Columns,
-    /// The file is no table.
-    #[error("failed to read the table")]
+    /// The file is not valid CSV.
+    #[error("failed to parse the CSV file")]
     Table(#[from] csv::Error),
     /// A row lacks a value.
     #[error("line {0}: {1} is empty")]
     Empty(usize, &'static str),
-    /// A parameter has a root, or is a path.
+    /// A parameter includes the root, or is an object path.
     #[error(
-        "line {0}: {1}: write the parameter without Device. or InternetGatewayDevice., and not only its path"
+        "line {0}: {1}: expected a parameter, not an object path, without the prefix Device. or InternetGatewayDevice."
     )]
     Parameter(usize, String),
 }
 
 impl Default for Mapping {
     fn default() -> Mapping {
-        Mapping::read(STANDARD).expect("the table of this crate is right")
+        Mapping::read(STANDARD).expect("the built-in mapping is valid")
     }
 }
 
 impl Mapping {
-    /// Returns this table with the rows of an operator's before its own.
+    /// Returns this mapping with the rows of an operator's CSV file prepended.
     ///
     /// # Errors
     /// [`MappingError`].
@@ -154,7 +156,7 @@ impl Mapping {
         &self.0
     }
 
-    /// Returns true for a parameter of the table, and for an object with one in it. `name` is below the root.
+    /// Returns true for a mapped parameter, and for an object that contains one. `name` is relative to the root.
     pub(crate) fn leads(&self, name: &str) -> bool {
         let is_object = name.ends_with('.');
         let below =
@@ -168,7 +170,7 @@ impl Mapping {
         leads(name) || leads(&without_numbers(name))
     }
 
-    /// Returns the paths of the tables in whose objects the table has parameters, below the root.
+    /// Returns the paths of the device tables that contain mapped parameters, relative to the root.
     pub(crate) fn tables(&self) -> BTreeSet<&str> {
         self.0.iter().filter_map(|row| Some(row.parameter.split_once(NUMBER)?.0)).collect()
     }
@@ -178,13 +180,14 @@ impl Mapping {
         self.0.iter().filter(|row| row.is_node() && row.kind != COMMAND).map(|row| &row.parameter)
     }
 
-    /// Returns the nodes that may carry out a command.
+    /// Returns the nodes that may execute a command.
     pub(crate) fn commands(&self, cmd_type: &str) -> impl Iterator<Item = String> {
         let does = move |row: &&Row| row.kind == COMMAND && row.attribute == cmd_type;
         self.0.iter().filter(does).map(|row| row.parameter.clone())
     }
 
-    /// Returns the objects of a device. `values`: what it said of parameters, by their names below the root.
+    /// Returns the management objects of a device. `values` holds its reported parameters, keyed by name relative to
+    /// the root.
     pub(crate) fn objects(
         &self,
         root: &str,
@@ -219,7 +222,7 @@ impl Mapping {
                 }
                 continue;
             }
-            // The Inform says this much even if the parameter cannot be read.
+            // The Inform provides these values even if the parameter cannot be read.
             let inform_value = match row.parameter.as_str() {
                 "DeviceInfo.SerialNumber" => device.serial_number.as_str(),
                 "DeviceInfo.Manufacturer" => device.manufacturer.as_str(),
@@ -232,7 +235,7 @@ impl Mapping {
         objects
     }
 
-    /// Returns the position of a device whose parameters have it as numbers.
+    /// Returns the position of a device that reports it in numeric parameters.
     pub(crate) fn position<'a>(&self, value: impl Fn(&str) -> Option<&'a str>) -> Option<Position> {
         let part = |part: &str| {
             let rows = self.0.iter().filter(|row| row.kind == POSITION && row.attribute == part);
@@ -264,7 +267,7 @@ pub(crate) fn cells(line: &str, separator: u8) -> Result<Vec<String>, csv::Error
     Ok(record.iter().map(|cell| cell.trim().to_owned()).collect())
 }
 
-/// Returns the separator of a table that begins with this line.
+/// Detects the separator of a CSV file from its first line.
 pub(crate) fn separator(first_line: &str) -> u8 {
     let count = |separator: &u8| first_line.bytes().filter(|octet| octet == separator).count();
     [b',', b';', b'\t'].into_iter().max_by_key(count).unwrap_or(b',')
@@ -286,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_of_the_device_counts_more_than_its_name() {
+    fn a_parameter_value_overrides_the_device_id() {
         let long = "9".repeat(33);
         let values = [
             ("DeviceInfo.Manufacturer", "ACME Ltd"),
@@ -306,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn the_rows_of_an_operator_count_first_however_the_file_was_saved() {
+    fn the_rows_of_an_operator_take_precedence_however_the_file_was_saved() {
         let battery = "X_ACME_Power.Minutes";
         let values = [(battery, "90"), ("DeviceInfo.ModelName", "M"), ("DeviceInfo.X_ACME_Model", "M5")];
         for text in [
@@ -325,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn each_object_of_a_table_has_its_own() {
+    fn each_table_instance_has_its_own_management_object() {
         let mapping = Mapping::default();
         for name in ["WiFi.", "WiFi.Radio.", "WiFi.Radio.12.", "WiFi.Radio.12.Enable"] {
             assert!(mapping.leads(name), "{name}");
@@ -342,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn a_position_can_stand_in_numbers() {
+    fn a_position_can_be_mapped_from_numeric_parameters() {
         let rows =
             "type,attribute,parameter\nlocationContainer,latitude,X.Lat\nlocationContainer,longitude,X.Lon\n";
         let mapping = Mapping::default().with(rows).unwrap();
@@ -356,13 +359,13 @@ mod tests {
     }
 
     #[test]
-    fn a_mistake_in_a_table_is_named_with_its_line() {
+    fn a_mapping_error_reports_its_line() {
         for (text, expected) in [
             ("", "line 1"),
             ("etsiBattery,standbyTime,X.Y\n", "line 1"),
             ("type,attribute,parameter\n\netsiBattery,,X.Y\n", "line 3: attribute is empty"),
-            ("type,attribute,parameter\netsiBattery,standbyTime,Device.X.Y\n", "line 2: Device.X.Y: write"),
-            ("type,attribute,parameter\netsiBattery,standbyTime,X.\n", "line 2: X.: write"),
+            ("type,attribute,parameter\netsiBattery,standbyTime,Device.X.Y\n", "line 2: Device.X.Y: expected a parameter"),
+            ("type,attribute,parameter\netsiBattery,standbyTime,X.\n", "line 2: X.: expected a parameter"),
         ] {
             let error = Mapping::default().with(text).unwrap_err().to_string();
             assert!(error.starts_with(expected), "{text:?}: {error}");

@@ -1,4 +1,4 @@
-//! Names of release 0.2.0, each with its present one.
+//! Deprecated aliases for names from release 0.2.0.
 
 #[doc(hidden)]
 #[deprecated(since = "0.3.0", note = "renamed to `SessionPlan`")]

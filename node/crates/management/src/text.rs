@@ -1,20 +1,21 @@
-//! The text of a message, in the character set that its device writes.
+//! Decodes a message from the character set that its device uses.
 //!
-//! Most devices write UTF-8. Older ones write ISO-8859-1 and name it in the content type, in the XML declaration, or nowhere.
+//! Most devices send UTF-8. Older ones send ISO-8859-1 and declare it in the content type, in the XML declaration, or
+//! not at all.
 
 use std::borrow::Cow;
 
-/// Characters of Windows-1252 at 0x80 to 0x9F, where ISO-8859-1 has controls that nobody writes.
+/// The Windows-1252 characters at 0x80 to 0x9F, where ISO-8859-1 has unused control characters.
 const WINDOWS: [char; 32] = [
     '\u{20ac}', '\u{81}', '\u{201a}', '\u{192}', '\u{201e}', '\u{2026}', '\u{2020}', '\u{2021}', '\u{2c6}',
     '\u{2030}', '\u{160}', '\u{2039}', '\u{152}', '\u{8d}', '\u{17d}', '\u{8f}', '\u{90}', '\u{2018}',
     '\u{2019}', '\u{201c}', '\u{201d}', '\u{2022}', '\u{2013}', '\u{2014}', '\u{2dc}', '\u{2122}', '\u{161}',
     '\u{203a}', '\u{153}', '\u{9d}', '\u{17e}', '\u{178}',
 ];
-/// Octets at the beginning of a document in which its declaration stands.
+/// Number of leading bytes that are searched for the XML declaration.
 const DECLARATION_MAX: usize = 200;
 
-/// Returns the text of a message. `content_type`: that of the request; it counts more than the message's own declaration.
+/// Decodes a message. The charset in the request's `content_type` overrides the XML declaration.
 pub fn decoded<'a>(content_type: &str, octets: &'a [u8]) -> Cow<'a, str> {
     let beginning = String::from_utf8_lossy(&octets[..octets.len().min(DECLARATION_MAX)]);
     let declaration = beginning.trim_start().strip_prefix("<?xml").and_then(|rest| rest.split_once("?>"));
@@ -23,7 +24,7 @@ pub fn decoded<'a>(content_type: &str, octets: &'a [u8]) -> Cow<'a, str> {
     match (encoding, std::str::from_utf8(octets)) {
         (Some(name), _) if is_latin(&name) => latin(octets),
         (_, Ok(text)) => Cow::Borrowed(text),
-        // A character that the device has cut off does not change the others.
+        // A truncated character must not change how the rest is decoded.
         (Some(_), Err(_)) => String::from_utf8_lossy(octets),
         (None, Err(_)) => latin(octets),
     }

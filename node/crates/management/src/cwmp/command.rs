@@ -1,29 +1,29 @@
-//! Commands that must not reach a device twice, and the signs by which a device shows that it has carried one out.
+//! At-most-once commands, and the evidence that a device has executed one.
 //!
-//! A command is recorded as sent before it is sent. After that nothing sends it again: if the device does not report its end,
-//! and nothing else shows it, the outcome is unknown.
+//! A command is recorded as sent before it is sent, and is never resent. If the device does not report its completion
+//! and there is no other evidence, the outcome is unknown.
 //!
-//! Its age counts last, when the device has nothing more to say: a report that comes late is a report.
+//! The timeout is checked last, after the device has sent all its reports, so that a late report still counts.
 
 use super::message::{Completion, DeviceResponse, Event};
 use crate::common::{Command, CommandEnd, CommandKind, Fault};
 
-/// Seconds within which a device restarts after it was told to.
+/// Timeout for a reboot, in seconds.
 const RESTART_WITHIN: u64 = 600;
-/// Seconds for a transfer or a change of software.
+/// Timeout for a transfer or a software change, in seconds.
 const TRANSFER_WITHIN: u64 = 3_600;
-/// Seconds after its order in which a transfer holds a restart back, which would end it.
+/// Seconds for which a newly sent transfer defers a reboot, which would abort it.
 const TRANSFER_ALONE: u64 = 600;
-/// Argument of every command: the time that the device has to end it, up to a week.
+/// Argument that every command accepts: its timeout, up to one week.
 const MINUTES: &str = "minutes";
 const MINUTES_MAX: u64 = 7 * 24 * 60;
-/// `CommandKey` holds no more characters.
+/// Maximum length of a `CommandKey`.
 const KEY_MAX: usize = 32;
-/// Most characters of an argument; the URL of software may have more.
+/// Maximum length of an argument, in characters. A software URL may be longer.
 const ARGUMENT_MAX: usize = 256;
 const SOFTWARE_URL_MAX: usize = 1_024;
 
-/// Code of a fault that the server itself reports, as the device would.
+/// Fault codes that the server reports on the device's behalf.
 const DENIED: &str = "9001";
 const INVALID: &str = "9003";
 const UNKNOWN: &str = "9002";
@@ -57,22 +57,22 @@ impl CommandKind {
         }
     }
 
-    /// Returns true if the device restarts, so that it forgets all that it is told after it.
+    /// Returns true if the command restarts the device, which then loses any later requests.
     pub(super) fn restarts(self) -> bool {
         matches!(self, CommandKind::Reboot | CommandKind::Reset)
     }
 
-    /// Returns true for a transfer of a file.
+    /// Returns true for a file transfer.
     pub(super) fn transfers(self) -> bool {
         matches!(self, CommandKind::Download | CommandKind::Upload | CommandKind::ScheduleDownload)
     }
 
-    /// Returns true if a message of its own reports the end.
+    /// Returns true if the device reports completion in a separate message.
     pub(super) fn reports(self) -> bool {
         self.transfers() || self == CommandKind::ChangeSoftware
     }
 
-    /// Returns the arguments that it takes, with their defaults; `None`: it cannot do without.
+    /// Returns the command's arguments with their defaults; `None` marks a required argument.
     fn arguments(self) -> &'static [(&'static str, Option<&'static str>)] {
         match self {
             CommandKind::Reboot | CommandKind::Reset => &[],
@@ -173,7 +173,7 @@ impl Command {
         None
     }
 
-    /// Returns the end of the command if an Inform shows it, or if it was cancelled before it was sent.
+    /// Returns the command's result if an Inform shows that it finished, or if it was canceled before it was sent.
     pub(super) fn end_by_inform(&self, events: &[Event]) -> Option<CommandEnd> {
         if self.send_record.is_none() {
             let fault = Fault { code: DENIED.to_owned(), text: "cancelled before it was sent".to_owned() };
@@ -190,8 +190,8 @@ impl Command {
         (is_named || is_done).then(|| self.end(None, Vec::new()))
     }
 
-    /// Returns the end of a command that was sent too long ago, after the device has said all that it has to say. `software`: what
-    /// it runs now.
+    /// Returns the result of a command that has timed out. Call this only after the device has sent all its reports.
+    /// `software` is the version that the device runs now.
     pub(super) fn end_by_timeout(&self, events: &[Event], software: &str, now: u64) -> Option<CommandEnd> {
         let send_record = self.send_record.as_ref()?;
         if now < send_record.at + self.delay() + self.within() || announces_report(events) {
@@ -212,7 +212,7 @@ impl Command {
         Some(self.end(Some(Fault { code: UNKNOWN.to_owned(), text }), Vec::new()))
     }
 
-    /// Returns true while a restart would end what the device does for this command.
+    /// Returns true while a reboot would abort this command.
     pub(super) fn forbids_restart(&self, events: &[Event], now: u64) -> bool {
         let has_restarted =
             events.iter().any(|event| matches!(event.code.as_str(), "0 BOOTSTRAP" | "1 BOOT"));
@@ -221,19 +221,19 @@ impl Command {
         self.kind.reports() && is_new && !has_restarted
     }
 
-    /// Returns the seconds that the device has to end the command.
+    /// Returns the command's timeout in seconds.
     fn within(&self) -> u64 {
         let usual = if self.kind.reports() { TRANSFER_WITHIN } else { RESTART_WITHIN };
         self.argument(MINUTES).parse().map_or(usual, |minutes: u64| minutes.min(MINUTES_MAX) * 60)
     }
 
-    /// Returns the seconds before the device begins.
+    /// Returns the delay before the device starts the command, in seconds.
     fn delay(&self) -> u64 {
         let delays = ["delaySeconds", "windowEnd"].iter();
         delays.map(|name| self.argument(name).parse().unwrap_or(0)).max().unwrap_or(0)
     }
 
-    /// Returns the end that a response reports; `None` if the device has only begun.
+    /// Returns the result that a response reports; `None` if the device has only started the command.
     pub(super) fn end_by_response(&self, response: &DeviceResponse) -> Option<CommandEnd> {
         let times = times(&response.start, &response.complete);
         (!response.is_begun).then(|| self.end(None, times))
@@ -244,12 +244,13 @@ impl Command {
     }
 }
 
-/// Returns true if a transfer has ended whose report the device still owes.
+/// Returns true if the events announce a TransferComplete message.
 fn announces_report(events: &[Event]) -> bool {
     events.iter().any(|event| event.code == "7 TRANSFER COMPLETE")
 }
 
-/// Returns the command that a device reports as complete. One without a key is the only one that is on its way.
+/// Returns the result of the command that a device reports as complete. A report without a key matches only if exactly
+/// one such command is in flight.
 pub(super) fn end_by_completion(commands: &[Command], completion: &Completion) -> Option<CommandEnd> {
     let of_software = completion.name == "DUStateChangeComplete";
     let on_its_way = |command: &&Command| {
@@ -265,7 +266,7 @@ pub(super) fn end_by_completion(commands: &[Command], completion: &Completion) -
     Some(command.end(completion.fault.clone(), times(&completion.start, &completion.complete)))
 }
 
-/// Returns the times that a device states. It writes year 1 for one that it does not know.
+/// Returns the times that a device reports. Devices send year 1 for an unknown time.
 fn times(start: &str, complete: &str) -> Vec<(&'static str, String)> {
     let times = [("startTime", start), ("completeTime", complete)];
     let valid_times = times.into_iter().filter(|(_, time)| !time.is_empty() && !time.starts_with("0001"));

@@ -1,5 +1,6 @@
-//! Datagrams for devices behind NAT (TR-069 annex G): the answers of a STUN server (RFC 3489), by which a device learns its
-//! address outside and keeps it, and connection requests to that address. Both must leave from one port, or the NAT drops them.
+//! Datagrams for devices behind NAT (TR-069 annex G): STUN responses (RFC 3489), with which a device discovers its
+//! public address and keeps it alive, and connection requests to that address. Both must be sent from the same port, or
+//! the NAT drops them.
 
 use aws_lc_rs::hmac;
 use data_encoding::HEXLOWER;
@@ -12,18 +13,20 @@ const MAPPED_ADDRESS: u8 = 0x01;
 const RESPONSE_ADDRESS: u8 = 0x02;
 const SOURCE_ADDRESS: u8 = 0x04;
 const CHANGED_ADDRESS: u8 = 0x05;
-/// Octets before the attributes: type, length and the number of the transaction.
+/// Size of the STUN header in bytes: type, length and transaction id.
 const HEAD: usize = 20;
 
-/// Answers a STUN binding request that came from `from` to `server`. Returns the answer and its receiver; `None` for any other
-/// datagram. `server`: left out of the answer if it is no address that a device can compare with that of its server.
+/// Returns the response to a STUN binding request that `from` sent to `server`, and its destination; `None` for any
+/// other datagram. The response omits `server` if it is a wildcard address, which a device could not compare with its
+/// server's address.
 pub fn stun_answer(request: &[u8], from: SocketAddr, server: SocketAddr) -> Option<(Vec<u8>, SocketAddr)> {
     let (head, attributes) = request.split_at_checked(HEAD)?;
     let length = usize::from(u16::from_be_bytes([head[2], head[3]]));
     if head[..2] != BINDING_REQUEST || length != attributes.len() {
         return None;
     }
-    // A socket for both families has IPv4 addresses as ::ffff:a.b.c.d, of which a device would read the zeros.
+    // A dual-stack socket reports IPv4 addresses as ::ffff:a.b.c.d, of which a device would read only the leading
+    // zeros.
     let [device, server] = [from, server].map(|end| SocketAddr::new(end.ip().to_canonical(), end.port()));
     let mut body = attribute(MAPPED_ADDRESS, device);
     if !server.ip().is_unspecified() {
@@ -31,7 +34,8 @@ pub fn stun_answer(request: &[u8], from: SocketAddr, server: SocketAddr) -> Opti
     }
     let length = u16::try_from(body.len()).ok()?.to_be_bytes();
     let answer = [&BINDING_RESPONSE, &length, &head[4..], &body].concat();
-    // A device finds out for how long the NAT keeps its port by a request from another one. No one else gets an answer.
+    // A device measures its NAT binding timeout by requesting the response on another port. The response never goes to
+    // another host.
     let requested_receiver = response_address(attributes).filter(|address| address.ip() == device.ip());
     Some((answer, SocketAddr::new(from.ip(), requested_receiver.unwrap_or(from).port())))
 }
@@ -57,8 +61,8 @@ fn response_address(mut attributes: &[u8]) -> Option<SocketAddr> {
     }
 }
 
-/// Returns a connection request to this address. `now`: seconds since 1970; `random`: another number for each request, but the
-/// same for its repetitions.
+/// Returns a connection request for this address. `now` is the Unix time in seconds. `random` must differ between
+/// requests but stay the same for retransmissions.
 pub fn connection_request(
     address: SocketAddr,
     (user, password): (&str, &str),
@@ -91,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn a_device_learns_its_address_outside() {
+    fn a_device_learns_its_public_address() {
         let named = [&[0xC0, 0x01, 0, 20][..], b"dslforum.org/TR-111 "].concat();
         for attributes in [&[][..], &named] {
             let (answer, to) = answer(&request(attributes)).expect("an answer");
@@ -107,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_goes_to_another_port_of_the_device_and_to_nobody_else() {
+    fn a_response_can_go_to_another_port_but_not_to_another_host() {
         let to = |ip: [u8; 4]| {
             let attribute = [&[0, 2, 0, 8, 0, 1, 0, 80][..], &ip].concat();
             answer(&request(&attribute)).expect("an answer").1
@@ -120,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn a_device_of_ipv4_is_answered_in_ipv4() {
+    fn an_ipv4_device_gets_ipv4_addresses() {
         let mapped =
             |(ip, port): ([u8; 4], u16)| SocketAddr::new(Ipv4Addr::from(ip).to_ipv6_mapped().into(), port);
         let elsewhere = [0, 2, 0, 8, 0, 1, 0, 80, 198, 51, 100, 1];
@@ -133,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_does_not_come_from_no_address() {
+    fn a_response_omits_a_wildcard_server_address() {
         for here in ["0.0.0.0:3478", "[::]:3478"] {
             let here = here.parse().expect("an address");
             let (answer, _) = stun_answer(&request(&[]), FROM.into(), here).expect("an answer");
@@ -142,9 +146,9 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_request_proves_who_sends_it() {
+    fn a_connection_request_is_signed() {
         let request = connection_request(FROM.into(), ("a&b", "key"), 1_700_000_000, 7);
-        // By `printf '17000000007a&b00000007' | openssl dgst -sha1 -hmac key`.
+        // Computed with `printf '17000000007a&b00000007' | openssl dgst -sha1 -hmac key`.
         let expected = "GET http://198.51.100.1:4660?ts=1700000000&id=7&un=a%26b&cn=00000007&sig=b829eb17f70a981198ec3cb8e664bd729e80745d HTTP/1.1\r\n\r\n";
         assert_eq!(request, expected);
     }

@@ -1,6 +1,6 @@
-//! The messages of a device, and the answers to them.
+//! Messages from a device, and the responses to them.
 //!
-//! Answers have the version and the ID of the device's message.
+//! A response has the same version and ID as the device's message.
 
 use super::request::envelope;
 use crate::{
@@ -8,21 +8,21 @@ use crate::{
     document::{DocumentError, Element},
 };
 
-/// A message of a device with what its answer repeats.
+/// A device's message, with the header fields that the response echoes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Envelope {
     /// The header element `ID`; may be empty.
     pub id: String,
-    /// Version of the protocol, as the last digit of its namespace.
+    /// The protocol version, as the last digit of its namespace.
     pub version: char,
     /// The message.
     pub message: Message,
 }
 
-/// A message of a device.
+/// A message from a device.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Message {
-    /// It begins a session.
+    /// Starts a session.
     Inform(Inform),
     /// GetParameterNamesResponse: the names.
     Names(Vec<String>),
@@ -30,9 +30,9 @@ pub enum Message {
     Values(Vec<Parameter>),
     /// The response to a command or a change.
     Done(DeviceResponse),
-    /// The device could not do what it was asked.
+    /// The device failed to execute a request.
     Fault(Fault),
-    /// The end of a command that took longer than a session.
+    /// The completion of a command that outlasted its session.
     Complete(Completion),
     /// Any other message, by its name.
     Other(String),
@@ -45,68 +45,68 @@ pub struct Inform {
     pub device: DeviceId,
     /// Reasons for the session.
     pub events: Vec<Event>,
-    /// Parameters that the device reports unasked.
+    /// Parameters that the device reports unsolicited.
     pub parameters: Vec<Parameter>,
 }
 
 /// A reason for a session.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Event {
-    /// `0 BOOTSTRAP`, `M Reboot`.
+    /// The event code, such as `0 BOOTSTRAP` or `M Reboot`.
     pub code: String,
-    /// The command that caused it; may be empty.
+    /// The key of the command that caused the event; may be empty.
     pub key: String,
 }
 
 /// A parameter of the device's data model.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Parameter {
-    /// Its full name.
+    /// The full name.
     pub name: String,
-    /// Its value as the device writes it.
+    /// The value, as the device formats it.
     pub value: String,
-    /// Its type in XML Schema, as the device states it; may be empty.
+    /// The XML Schema type that the device reports; may be empty.
     pub kind: String,
 }
 
 /// The response to a command or a change.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct DeviceResponse {
-    /// True if the device has only begun: a [`Completion`] follows, or a restart.
+    /// True if the device has only started the command; a [`Completion`] or a reboot follows.
     pub is_begun: bool,
-    /// Time of the beginning, as the device writes it.
+    /// The start time, as the device formats it.
     pub start: String,
-    /// Time of the end.
+    /// The completion time.
     pub complete: String,
-    /// Number of the object that was added.
+    /// Instance number of the added object.
     pub instance: String,
-    /// Names of the commands whose transfers are under way.
+    /// Keys of the commands whose transfers are in progress.
     pub transfers: Vec<String>,
 }
 
-/// The end of a command that took longer than a session.
+/// The completion of a command that outlasted its session.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Completion {
-    /// Name of the message, which its answer repeats.
+    /// The message name, which the response echoes.
     pub name: String,
-    /// The command; may be empty.
+    /// The command's key; may be empty.
     pub key: String,
     /// `None` if the command succeeded.
     pub fault: Option<Fault>,
-    /// Time of the beginning, as the device writes it.
+    /// The start time, as the device formats it.
     pub start: String,
-    /// Time of the end.
+    /// The completion time.
     pub complete: String,
 }
 
-/// Reason why a message cannot be read.
+/// Error from parsing a message.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ReadError {
-    /// The document is unusable.
+    /// The XML document is invalid.
     #[error(transparent)]
     Document(#[from] DocumentError),
-    /// It is no message of CWMP.
-    #[error("no SOAP envelope with a message")]
+    /// The document is not a CWMP message.
+    #[error("expected a SOAP envelope with a message in its body")]
     Envelope,
 }
 
@@ -125,7 +125,7 @@ impl Envelope {
     }
 }
 
-/// Returns the version of the protocol. 1.3 and 1.4 have the namespace of 1.2.
+/// Returns the protocol version. Versions 1.3 and 1.4 use the namespace of 1.2.
 fn version(text: &str) -> char {
     let digit = text.split_once("dslforum-org:cwmp-1-").and_then(|(_, rest)| rest.chars().next());
     match digit {
@@ -199,9 +199,9 @@ impl Message {
 }
 
 impl Completion {
-    /// Reads a DUStateChangeComplete. It fails if one of its operations failed.
+    /// Parses a DUStateChangeComplete. The command has failed if any of its operations failed.
     fn of_software(message: &Element) -> Completion {
-        // Some devices put the results into elements of their own.
+        // Some devices wrap each result in its own element.
         let results: Vec<&Element> = message
             .children_named("Results")
             .flat_map(|result| match result.child("OpResultStruct") {
@@ -221,7 +221,7 @@ impl Completion {
 }
 
 impl Fault {
-    /// Reads the fault of a result; `None` if its code says that there was none.
+    /// Parses the fault in a result; `None` if its code indicates success.
     fn of_result(fault: &Element) -> Option<Fault> {
         let code = fault.text_of("FaultCode");
         let text = fault.text_of("FaultString").to_owned();
@@ -242,8 +242,8 @@ impl Fault {
 }
 
 impl Envelope {
-    /// Returns the answer to a message that is no answer itself. An unknown request is answered by its name, too, because
-    /// the device waits for that.
+    /// Returns the response to a device's request. An unknown request also gets a response named after it, because the
+    /// device waits for one.
     pub(super) fn answer(&self) -> String {
         let (name, content) = match &self.message {
             Message::Inform(_) => ("Inform", "<MaxEnvelopes>1</MaxEnvelopes>"),
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_a_change_of_software_is_the_first_fault_of_its_operations() {
+    fn a_software_change_reports_the_first_fault_of_its_operations() {
         let result = |code: &str| {
             format!(
                 "<UUID>u</UUID><Fault><FaultCode>{code}</FaultCode><FaultString>full</FaultString></Fault>"
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_has_the_name_the_id_and_the_version_of_the_message() {
+    fn a_response_has_the_name_the_id_and_the_version_of_the_message() {
         for (name, answer) in [("TransferComplete", "TransferCompleteResponse"), ("Kicked", "KickedResponse")]
         {
             let text = format!(

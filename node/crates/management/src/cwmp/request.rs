@@ -1,4 +1,4 @@
-//! The messages of the server. They never begin with an XML declaration: some devices end the session at one.
+//! The server's messages. They never start with an XML declaration, which makes some devices abort the session.
 
 use super::message::Parameter;
 use crate::common::{Command, CommandKind};
@@ -26,7 +26,7 @@ pub(super) fn envelope(id: &str, version: char, name: &str, content: &str) -> St
     text
 }
 
-/// Elements with text, in their order.
+/// A sequence of text elements.
 #[derive(Default)]
 struct Content(String);
 
@@ -36,12 +36,14 @@ impl Content {
         self
     }
 
-    /// Adds elements that have the names of arguments with a capital letter; a missing argument is an empty element.
+    /// Adds one element per argument, named after the capitalized argument. A missing argument becomes an empty
+    /// element.
     fn with_arguments(self, command: &Command, names: &[&str]) -> Content {
         names.iter().fold(self, |content, name| content.with(&element(name), command.argument(name)))
     }
 
-    /// Does the same without the missing arguments, where the schema lets an element be absent but not empty.
+    /// Like `with_arguments`, but omits missing arguments, for elements that the schema allows to be absent but not
+    /// empty.
     fn with_nonempty_arguments(self, command: &Command, names: &[&str]) -> Content {
         let nonempty_names: Vec<&str> =
             names.iter().copied().filter(|name| !command.argument(name).is_empty()).collect();
@@ -49,7 +51,7 @@ impl Content {
     }
 }
 
-/// Returns the element of an argument: `fileType` is `FileType`, `url` is `URL`.
+/// Returns the element name for an argument: `fileType` becomes `FileType`, and `url` becomes `URL`.
 fn element(argument: &str) -> String {
     match argument {
         "url" | "uuid" => argument.to_uppercase(),
@@ -57,13 +59,13 @@ fn element(argument: &str) -> String {
     }
 }
 
-/// Asks for the names directly below a path, which ends with a dot.
+/// Requests the names directly below a path, which ends with a dot.
 pub(super) fn get_names(version: char, path: &str) -> String {
     let content = Content::default().with("ParameterPath", path).with("NextLevel", "1");
     envelope("names", version, "GetParameterNames", &content.0)
 }
 
-/// Asks for values.
+/// Requests parameter values.
 pub(super) fn get_values(version: char, names: &[String]) -> String {
     let all = names.iter().fold(Content::default(), |all, name| all.with("string", name)).0;
     let content =
@@ -71,7 +73,7 @@ pub(super) fn get_values(version: char, names: &[String]) -> String {
     envelope("values", version, "GetParameterValues", &content)
 }
 
-/// Sets values, all of them or none.
+/// Sets values atomically.
 pub(super) fn set_values(version: char, parameters: &[Parameter]) -> String {
     let mut content =
         format!("<ParameterList soap-enc:arrayType=\"cwmp:ParameterValueStruct[{}]\">", parameters.len());
@@ -88,7 +90,7 @@ pub(super) fn set_values(version: char, parameters: &[Parameter]) -> String {
     envelope("set", version, "SetParameterValues", &content)
 }
 
-/// Returns the name of a type with its prefix. SOAP has a type `base64`; that of XML Schema is called `base64Binary`.
+/// Returns a type name with its prefix. `base64` is a SOAP type; XML Schema calls it `base64Binary`.
 fn type_name(kind: &str) -> String {
     let is_name = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.');
     match kind {
@@ -100,7 +102,7 @@ fn type_name(kind: &str) -> String {
     }
 }
 
-/// Has the device open a session as soon as one of these parameters changes.
+/// Enables active notification, so that the device opens a session as soon as one of these parameters changes.
 pub(super) fn notify(version: char, names: &[String]) -> String {
     let mut content =
         format!("<ParameterList soap-enc:arrayType=\"cwmp:SetParameterAttributesStruct[{}]\">", names.len());
@@ -132,7 +134,7 @@ fn edit(version: char, name: &str, object: &str) -> String {
     envelope("edit", version, name, &content.0)
 }
 
-/// Asks which transfers are under way.
+/// Requests the list of transfers in progress.
 pub(super) fn get_transfers(version: char) -> String {
     envelope("transfers", version, "GetAllQueuedTransfers", "")
 }
@@ -143,7 +145,7 @@ pub(super) fn cancel(version: char, command: &Command) -> String {
     envelope(&command.key, version, "CancelTransfer", &content.0)
 }
 
-/// Orders a command.
+/// Returns the RPC that executes a command.
 pub(super) fn order(version: char, command: &Command) -> String {
     let keyed = || Content::default().with("CommandKey", &command.key);
     let file = ["fileType", "url", "username", "password"];
@@ -176,7 +178,7 @@ pub(super) fn order(version: char, command: &Command) -> String {
     envelope(&command.key, version, name, &content.0)
 }
 
-/// Returns the one time window, in seconds from now.
+/// Returns a list with a single time window, in seconds from now.
 fn windows(command: &Command) -> String {
     let window = Content::default().with_arguments(command, &["windowStart", "windowEnd", "windowMode"]);
     let window = window.with("UserMessage", "").with("MaxRetries", "0").0;
@@ -186,7 +188,7 @@ fn windows(command: &Command) -> String {
     )
 }
 
-/// Returns the one operation on software, with the elements of its type in the order of the schema.
+/// Returns a single software operation, with the elements of its type in schema order.
 fn operation(command: &Command) -> String {
     let (kind, arguments): (_, &[&str]) = match command.argument("operation") {
         "Install" => ("InstallOpStruct", &["url", "uuid", "username", "password", "executionEnvRef"]),

@@ -1,16 +1,16 @@
-//! A session from the server's side, as a state machine: it takes a message and returns the answer.
+//! The server side of a session, as a state machine that consumes a message and returns the response.
 //!
 //! ```text
-//! Inform -> InformResponse       the device reports what has ended ... answers
-//! nothing -> the first question ... nothing
+//! Inform -> InformResponse       the device reports finished commands ... responses
+//! empty request -> the first RPC ... empty response
 //! ```
 //!
-//! The order of the questions: changes and commands of applications, then what the device is, and at last a restart ([`plan`]).
-//! A command is recorded as sent before it goes out ([`Step::Record`]).
+//! RPCs are sent in this order: the applications' changes and commands, then the queries for the device's description,
+//! and finally a reboot ([`plan`]). A command is recorded as sent before it is sent ([`Step::Record`]).
 //!
-//! The session asks only for parameters that the device has listed, and for fewer at once after a failure: an unknown name, or
-//! too many, fail the whole question, empty its answer or end the device's client. Some devices list everything below a path, not
-//! only the next level.
+//! The session requests only parameters that the device has listed, and reduces the batch size after a failure. An
+//! unknown name or too many names can fail the whole request, produce an empty response, or crash the device's client.
+//! Some devices list everything below a path, not only the next level.
 
 mod findings;
 mod plan;
@@ -36,17 +36,17 @@ use std::{
     sync::Arc,
 };
 
-/// Messages in one session that a device sends by itself; more of them come from a device in a loop.
+/// Maximum number of device-initiated messages in one session. A device that sends more is stuck in a loop.
 const MESSAGES_MAX: u32 = 256;
-/// Most questions in one session about what the device is. Changes and commands do not count.
+/// Maximum number of description queries in one session. Changes and commands do not count.
 const DESCRIPTIONS_MAX: u32 = 2_000;
-/// Roots of the data models of TR-181 and TR-098.
+/// Roots of the TR-181 and TR-098 data models.
 const ROOTS: [&str; 2] = ["Device.", "InternetGatewayDevice."];
 /// The object that every device has.
 const DEVICE_INFO: &str = "DeviceInfo.";
-/// Code of the fault for a name that the device does not know.
+/// Fault code for a name that the device does not know.
 pub const UNKNOWN_NAME: &str = "9005";
-/// Most parameters in one question.
+/// Maximum number of parameters in one request.
 pub const NAMES_MAX: usize = 32;
 
 /// A session from its Inform to its end.
@@ -56,60 +56,60 @@ pub struct Session {
     version: char,
     mapping: Arc<Mapping>,
     events: Vec<Event>,
-    /// Seconds since 1970 at its beginning.
+    /// Start of the session, as Unix time in seconds.
     now: u64,
-    /// Questions and commands for the time when the device has nothing more to say.
+    /// The work to enqueue once the device has sent all its own requests.
     plan: Option<SessionPlan>,
     findings: Findings,
-    /// Most parameters in the next question.
+    /// Maximum number of parameters in the next request.
     names_max: usize,
     questions: VecDeque<Question>,
-    /// Questions about what the device is, which come after the others.
+    /// Queries for the device's description, which are sent after the other RPCs.
     descriptions: VecDeque<Question>,
-    /// True while such a question is open.
+    /// True while a description query is outstanding.
     is_describing: bool,
-    /// Number of such questions.
+    /// Number of description queries sent.
     description_count: u32,
-    /// The restart, which comes last.
+    /// The reboot or reset, which is sent last.
     restart: Option<Command>,
-    /// True if the device transfers a file or changes its software, which a restart would end.
+    /// True if the device is transferring a file or changing its software, which a reboot would abort.
     is_busy: bool,
-    /// The question that the device has not answered yet.
+    /// The outstanding RPC.
     open_question: Option<Question>,
-    /// Commands that have been sent and have not ended.
+    /// Commands that have been sent but have not finished.
     sent_commands: Vec<Command>,
     outcomes: Vec<Outcome>,
-    /// True if the device has answered the wish to be told of changes.
+    /// True if the device has responded to the request for active notification.
     is_notifying: bool,
     messages: u32,
 }
 
-/// Everything that the server wants of a device in one session.
+/// The work for a device in one session.
 #[derive(Clone, Debug, Default)]
 pub struct SessionPlan {
     /// The parameters that applications read.
     pub mapping: Arc<Mapping>,
-    /// Commands that have not ended, in their order.
+    /// Unfinished commands, in order.
     pub commands: Vec<Command>,
-    /// Changes of parameters.
+    /// Parameter changes.
     pub changes: Vec<Change>,
     /// New objects.
     pub additions: Vec<Addition>,
-    /// True if the device shall tell what it is.
+    /// True if the session queries the device's description.
     pub describe: bool,
-    /// Paths of objects whose parameters are wanted, too.
+    /// Paths of additional objects whose parameters are read.
     pub objects: Vec<String>,
-    /// Names of further parameters that are wanted, complete or below the root.
+    /// Additional parameters to read, by full name or relative to the root.
     pub parameters: Vec<String>,
-    /// Names of parameters whose changes the device shall report at once, if it has them.
+    /// Parameters whose changes the device must report immediately, if it has them.
     pub notifications: Vec<String>,
-    /// Most parameters in one question, if it is known for this device.
+    /// Maximum number of parameters in one request, if known for this device.
     pub names_max: Option<usize>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Question {
-    /// The names directly below a path, and then the values of those that are wanted.
+    /// Lists the names directly below a path, then reads the selected values.
     Names(String, Selection),
     Values(Vec<String>),
     Set(Change),
@@ -117,35 +117,35 @@ enum Question {
     Add(Addition),
     /// Sets the parameters of an object that was added.
     Fill(Addition, String),
-    /// The device shall report changes of these parameters at once.
+    /// Makes the device report changes of these parameters immediately.
     Notify(Vec<String>),
     Cancel(Command),
-    /// The question if a transfer is still under way. If it is not, it ends like this.
+    /// Checks whether a transfer is still in progress. If not, the command finishes with this result.
     Transfers(Command, CommandEnd),
     Order(Command),
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Selection {
-    /// All that the mapping has.
+    /// All parameters in the mapping.
     Mapped,
     All,
     These(Vec<String>),
 }
 
-/// The reaction to a message.
+/// The action to take in response to a message.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Step {
-    /// The server's message.
+    /// Send this message.
     Send(String),
-    /// The command or the new object with this name is next: record that it is sent, then call [`Session::recorded`].
+    /// Record that the command or new object with this key is being sent, then call [`Session::recorded`].
     Record(String),
-    /// The session has ended: an answer without a body.
+    /// Close the session with an empty response.
     End,
 }
 
 impl Session {
-    /// Begins a session and returns the answer to its Inform. `now`: seconds since 1970.
+    /// Starts a session and returns the response to its Inform. `now` is the Unix time in seconds.
     pub fn begin(envelope: &Envelope, inform: &Inform, plan: SessionPlan, now: u64) -> (Session, String) {
         let [new, old] = ROOTS;
         let is_old = inform.parameters.iter().any(|parameter| parameter.name.starts_with(old));
@@ -175,10 +175,10 @@ impl Session {
         (session, envelope.answer())
     }
 
-    /// Takes the next message of the device; `None`: a request without a body.
+    /// Processes the device's next message; `None` stands for a request without a body.
     pub fn step(&mut self, message: Option<&Envelope>) -> Step {
         let Some(envelope) = message else {
-            // Some devices answer a question that they do not know with nothing.
+            // Some devices respond to an unknown RPC with an empty message.
             return self.handle_missing_answer("9000", "answered with nothing");
         };
         match &envelope.message {
@@ -199,7 +199,7 @@ impl Session {
         }
     }
 
-    /// Goes on after an answer that cannot be read, and why.
+    /// Continues after a response that is unreadable for the reason `why`.
     pub fn skip(&mut self, why: &str) -> Step {
         self.handle_missing_answer("9004", why)
     }
@@ -208,7 +208,7 @@ impl Session {
         self.handle_answer(&Message::Fault(Fault { code: code.to_owned(), text: text.to_owned() }))
     }
 
-    /// Takes the answer to the question that is open, and asks the next one.
+    /// Processes the response to the outstanding RPC, and returns the next step.
     fn handle_answer(&mut self, answer: &Message) -> Step {
         let question = self.open_question.take();
         let is_restarting = matches!(&question, Some(Question::Order(command)) if command.kind.restarts());
@@ -221,7 +221,7 @@ impl Session {
             }
             Some(Question::Delete(change)) => {
                 let result = match answer {
-                    // It is gone already.
+                    // An unknown name means that the object is already deleted.
                     Message::Fault(fault) if fault.code != UNKNOWN_NAME => Err(fault.clone()),
                     _ => Ok(()),
                 };
@@ -273,7 +273,7 @@ impl Session {
         Ok(())
     }
 
-    /// Takes the number of a new object, whose parameters are set next.
+    /// Processes the instance number of a new object, and queues setting its parameters.
     fn handle_added_object(&mut self, addition: Addition, answer: &Message) {
         let key = addition.key.clone();
         let (object, fault) = match answer {
@@ -293,17 +293,18 @@ impl Session {
         self.outcomes.push(Outcome::Added { key, object, fault });
     }
 
-    /// Puts a question before the others of its kind.
+    /// Puts an RPC at the front of the current queue.
     fn ask_next(&mut self, question: Question) {
         let questions = if self.is_describing { &mut self.descriptions } else { &mut self.questions };
         questions.push_front(question);
     }
 
-    /// Asks for the values of wanted parameters, and for the names below objects with such parameters.
+    /// Queues requests for the values of the selected parameters, and for the names below objects that contain such
+    /// parameters.
     fn names(&mut self, path: &str, selection: &Selection, answer: &Message) {
         let Message::Names(names) = answer else {
             if path == self.findings.root {
-                // Some devices list no whole data model.
+                // Some devices cannot list the root of their data model.
                 let device_info = format!("{path}{DEVICE_INFO}");
                 self.ask_next(Question::Names(device_info, Selection::Mapped));
             }
@@ -349,7 +350,7 @@ impl Session {
         }
     }
 
-    /// Keeps values, and asks again for those that did not come, with fewer at once.
+    /// Stores values, and requests the missing ones again in smaller batches.
     fn values(&mut self, names: Vec<String>, answer: &Message) {
         let parameters: &[Parameter] = match answer {
             Message::Values(values) => values,
@@ -364,7 +365,7 @@ impl Session {
         }
     }
 
-    /// Returns the next question.
+    /// Returns the next RPC.
     fn pop(&mut self) -> Option<Question> {
         if let Some(question) = self.questions.pop_front() {
             self.is_describing = false;
@@ -449,7 +450,7 @@ impl Session {
         Step::Send(text)
     }
 
-    /// Sends what [`Step::Record`] named, or leaves it out if it could not be recorded as sent.
+    /// Sends the RPC that [`Step::Record`] named, or skips it if it could not be recorded as sent.
     pub fn recorded(&mut self, is_recorded: bool) -> Step {
         match self.questions.pop_front() {
             Some(Question::Order(command)) if is_recorded => {
@@ -464,13 +465,13 @@ impl Session {
         }
     }
 
-    /// Returns the results since the last call. Store them before the device gets its next answer.
+    /// Returns the results since the last call. Store them before sending the device the next message.
     pub fn take_outcomes(&mut self) -> Vec<Outcome> {
         mem::take(&mut self.outcomes)
     }
 
-    /// Returns the number of parameters in the question that is open; `None` if it is another question. A device that never
-    /// answers may have got too many.
+    /// Returns the number of parameters in the outstanding request for values; `None` if there is no such request. A
+    /// device that never responds may have received too many.
     pub fn unanswered(&self) -> Option<usize> {
         match &self.open_question {
             Some(Question::Values(names)) => Some(names.len()),
@@ -478,22 +479,22 @@ impl Session {
         }
     }
 
-    /// Returns true while the device owes an answer.
+    /// Returns true while an RPC is outstanding.
     pub fn is_asking(&self) -> bool {
         self.open_question.is_some()
     }
 
-    /// Returns the device, as it states itself.
+    /// Returns the identity that the device claims.
     pub fn device(&self) -> &DeviceId {
         &self.device
     }
 
-    /// Returns true if the device has been asked to report changes, whatever it has answered.
+    /// Returns true if the device has responded to the request for active notification, even with a fault.
     pub fn is_notifying(&self) -> bool {
         self.is_notifying
     }
 
-    /// Returns the version of the device's software, as far as it has said.
+    /// Returns the device's software version; empty if it has not been reported.
     pub fn software(&self) -> &str {
         self.value("DeviceInfo.SoftwareVersion").unwrap_or_default()
     }
@@ -503,22 +504,22 @@ impl Session {
         self.findings.value(name)
     }
 
-    /// Returns the parameters directly below an object that the device has told, without its path. They may not be all.
+    /// Returns the reported parameters directly below an object, without its path. The list may be incomplete.
     pub fn parameters_of(&self, object: &str) -> Vec<(String, String)> {
         self.findings.parameters_of(object)
     }
 
-    /// Returns a wanted object; `None` if the device was not asked for all of it.
+    /// Returns a requested object; `None` if it was not read completely.
     pub fn object(&self, path: &str) -> Option<ObjectReport> {
         self.findings.object(path)
     }
 
-    /// Returns the tables that the device has listed, as far as management objects show what is in them.
+    /// Returns the mapped tables that the device has listed.
     pub fn tables(&self) -> &[TableReport] {
         self.findings.tables()
     }
 
-    /// Returns the newest position that the device has told.
+    /// Returns the newest position that the device has reported.
     pub fn position(&self) -> Option<Position> {
         let document = |(name, value): (&str, &str)| {
             let place = name.strip_prefix(LOCATION)?.strip_suffix("DataObject")?;
@@ -530,7 +531,7 @@ impl Session {
         newest.or_else(|| self.mapping.position(|name| self.value(name)))
     }
 
-    /// Returns what the device has said of itself so far, as management objects.
+    /// Returns the device's description so far, as management objects.
     pub fn objects(&self) -> Vec<Object> {
         let values = self.findings.below_root().map(|(name, value)| (name.to_owned(), value.to_owned()));
         self.mapping.objects(self.findings.root, &self.device, &values.collect())

@@ -1,7 +1,7 @@
-//! Changes of a device's nodes: new values, new nodes and deleted ones.
+//! Changes to a device's nodes: setting values, adding nodes and deleting nodes.
 //!
-//! One edit is under way at a time. Its nodes are changed one by one, so some may have changed when another is refused; the
-//! outcome names those that were refused.
+//! Edits run one at a time. An edit is not atomic, so some of its nodes may have changed when another is rejected. The
+//! outcome lists the rejected nodes.
 
 use super::{
     message::Item,
@@ -22,7 +22,7 @@ const NOT_FOUND: u16 = 404;
 #[derive(Debug)]
 enum Edit {
     Change(Change),
-    /// With true: it is recorded that the device is told.
+    /// The flag is true once the addition has been recorded as sent.
     Add(Addition, bool),
 }
 
@@ -31,11 +31,11 @@ enum Edit {
 pub(super) struct Edits {
     waiting: VecDeque<Edit>,
     running: Option<Edit>,
-    /// Commands that the device has not answered.
+    /// Commands that await a status from the device.
     unanswered_commands: Vec<Command>,
-    /// Values for which it has no node yet.
+    /// Values whose nodes do not exist on the device yet.
     missing: Vec<Item>,
-    /// Nodes that it refused.
+    /// Nodes that the device rejected.
     refusals: Vec<String>,
     outcomes: Vec<Outcome>,
 }
@@ -51,7 +51,7 @@ impl Edits {
         (Edits { waiting, ..Edits::default() }, outcomes)
     }
 
-    /// Returns the name of the new object that is next and must be recorded first.
+    /// Returns the key of the next new object, if it must be recorded first.
     pub(super) fn to_record(&self) -> Option<String> {
         match (&self.running, self.waiting.front()) {
             (None, Some(Edit::Add(addition, false))) => Some(addition.key.clone()),
@@ -66,7 +66,7 @@ impl Edits {
         }
     }
 
-    /// Returns the next commands; none if there is nothing to change. `nodes`: those of the device.
+    /// Returns the next commands; empty if there is nothing to change. `nodes` holds the device's known nodes.
     pub(super) fn next(&mut self, nodes: &BTreeMap<String, Item>, last: &mut u64) -> Vec<Command> {
         // A node keeps the format that the device gave it.
         let valued = |uri: &str, value: &str| {
@@ -102,7 +102,7 @@ impl Edits {
         commands
     }
 
-    /// Takes the device's answer to a command; 0: it did not answer.
+    /// Processes the device's status for a command; 0 means that it sent none.
     pub(super) fn handle_answer(&mut self, id: CommandId, status: u16) {
         let Some(at) = self.unanswered_commands.iter().position(|command| command.id == id) else { return };
         let Command { operation, item, .. } = self.unanswered_commands.swap_remove(at);
@@ -127,7 +127,7 @@ impl Edits {
             Some(Edit::Change(change)) => Outcome::Changed(change.number, fault.map_or(Ok(()), Err)),
             Some(Edit::Add(addition, _)) => {
                 let node = node_of(&addition);
-                // The node itself is named first.
+                // A rejection of the node itself starts with its URI and a colon.
                 let has_node = !refusals.iter().any(|refusal| refusal.starts_with(&format!("{node}:")));
                 let object = if has_node { node } else { String::new() };
                 Outcome::Added { key: addition.key, object, fault }
@@ -142,7 +142,7 @@ impl Edits {
     }
 }
 
-/// Returns the address of a new node.
+/// Returns the URI of a new node.
 fn node_of(addition: &Addition) -> String {
     let name = addition.key.rsplit('/').next().unwrap_or_default();
     format!("{}/{name}", addition.place.trim_end_matches('/'))
@@ -156,7 +156,7 @@ mod tests {
         Edits::new(changes, additions).0
     }
 
-    /// Answers all commands, each with the status for it, and returns what they were.
+    /// Responds to every command with the given status, and returns a summary of the commands.
     fn play(edits: &mut Edits, status: impl Fn(Operation, &str) -> u16) -> Vec<String> {
         let known = [("./X/A".to_owned(), Item { format: "int".to_owned(), ..Item::default() })].into();
         let mut last = 0;
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_gone_need_not_be_deleted() {
+    fn deleting_a_missing_node_succeeds() {
         for (status, is_done) in [(200, true), (404, true), (425, false)] {
             let change = Change { number: 2, deleted: Some("./X/A".to_owned()), ..Change::default() };
             let mut edits = edits(vec![change], Vec::new());

@@ -1,18 +1,18 @@
-//! An element of SyncML: the model of every message, whether it is written in XML or in WBXML.
+//! A SyncML element, which models every message in both XML and WBXML.
 
 use super::wbxml;
 use crate::document::{self, DocumentError};
 use quick_xml::escape::partial_escape;
 
-/// Stands at both ends of a value while XML is read, which would else lose the white space there. A large object may be
-/// cut at a space.
+/// Sentinel placed around a value while XML is parsed, so that its leading and trailing white space is preserved. A
+/// large object may be split at a space.
 const GUARD: char = '\u{e000}';
 
 /// An element with its content or its children.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Element {
     pub(super) name: String,
-    /// Text, or any octets in WBXML.
+    /// Text, or arbitrary bytes in WBXML.
     pub(super) content: Vec<u8>,
     pub(super) children: Vec<Element>,
 }
@@ -52,7 +52,7 @@ impl Element {
         document::Element::read(&guarded).map(Element::from)
     }
 
-    /// Writes a message in XML. It needs no declaration. Characters that XML does not have become spaces.
+    /// Writes a message in XML, without a declaration. Characters that XML does not allow become spaces.
     pub(super) fn write_xml(&self, text: &mut String) {
         let namespace = match self.name.as_str() {
             "SyncML" => " xmlns=\"SYNCML:SYNCML1.2\"",
@@ -68,7 +68,7 @@ impl Element {
         let content = String::from_utf8_lossy(&self.content);
         let is_forbidden = |c: char| c.is_control() && !matches!(c, '\t' | '\n' | '\r');
         let content = partial_escape(&*content).replace(is_forbidden, " ");
-        // Devices with the SyncML Reference Toolkit give up at a numeric entity.
+        // Devices built on the SyncML Reference Toolkit fail on numeric entities.
         text.push_str(&content.replace("&#13;", "\r"));
         self.children.iter().for_each(|child| child.write_xml(text));
         text.extend(["</", &self.name, ">"]);

@@ -1,7 +1,7 @@
-//! The login of a device at the server, and of the server at the device.
+//! Mutual authentication between a device and the server.
 //!
-//! Both prove that they know a password by a hash over it and a nonce of the other end. The server's nonces are made of the
-//! time, so nothing is stored for them, and a device may repeat its login at another edge.
+//! Each side authenticates with a hash of its password and the other side's nonce. The server's nonces are derived from
+//! the time, so they need no storage, and any server with the same nonce key can verify them.
 
 use super::element::Element;
 use crate::login::Nonces;
@@ -9,16 +9,16 @@ use base64::{Engine, prelude::BASE64_STANDARD, prelude::BASE64_STANDARD_NO_PAD};
 use md5::{Digest, Md5};
 use subtle::ConstantTimeEq;
 
-/// Seconds after which the server's nonce changes, and for which each one is good.
+/// Rotation interval and lifetime of the server's nonces, in seconds.
 const NONCE_CHANGES: u64 = 10;
 const NONCE_LASTS: u64 = 300;
 
-/// A way to prove a password, the weakest first.
+/// An authentication scheme, ordered from weakest to strongest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Scheme {
     /// `syncml:auth-basic`: the password itself.
     Basic,
-    /// `syncml:auth-md5`: a hash once a session.
+    /// `syncml:auth-md5`: one hash per session.
     Md5,
     /// `syncml:auth-MAC`: a hash over every message, in the HTTP header `x-syncml-hmac`.
     Hmac,
@@ -43,23 +43,23 @@ impl Scheme {
     }
 }
 
-/// The credentials that a device and the server have for each other. They are not for logs, so there is no `Debug`.
+/// The credentials that a device and the server use with each other. The type has no `Debug`, to keep them out of logs.
 #[derive(Clone)]
 pub struct Account {
     /// The [`secret`] of the device's user name and password.
     pub device_secret: String,
-    /// The server's name at the device: its ServerID, and its user name.
+    /// The server's identifier on the device, used as both ServerID and user name.
     pub server_id: String,
-    /// The server's password at the device; another one for each device.
+    /// The server's password on the device, which differs for each device.
     pub server_password: String,
-    /// The nonce that the device expects next, as [`Session::next_nonce`](super::Session::next_nonce) returned it in the
-    /// session before; empty at first.
+    /// The nonce that the device expects next, as returned by [`Session::next_nonce`](super::Session::next_nonce) in
+    /// the previous session; initially empty.
     pub next_nonce: String,
-    /// The weakest scheme that is good enough, for both ends.
+    /// The weakest acceptable scheme, in both directions.
     pub weakest: Scheme,
 }
 
-/// Returns what is stored in place of a password.
+/// Returns the hash that is stored instead of a password.
 pub fn secret(user: &str, password: &str) -> String {
     BASE64_STANDARD.encode(hash(&[user.as_bytes(), password.as_bytes()]))
 }
@@ -69,7 +69,7 @@ pub(super) fn hash(parts: &[&[u8]]) -> [u8; 16] {
     Md5::digest(parts.join(&b':')).into()
 }
 
-/// The proof of a secret: that of `syncml:auth-md5`, or of a whole message with the hash of its body.
+/// Returns the digest for `syncml:auth-md5`, or the MAC of a whole message if the hash of its body is given.
 fn proof(secret: &str, nonce: &[u8], body: Option<&str>) -> String {
     let mut parts = vec![secret.as_bytes(), nonce];
     parts.extend(body.map(str::as_bytes));
@@ -89,7 +89,7 @@ pub(super) struct Credentials {
 }
 
 impl Credentials {
-    /// Reads them from the HTTP header `x-syncml-hmac`, or else from the message's own header.
+    /// Reads the credentials from the HTTP header `x-syncml-hmac`, or else from the SyncML header.
     pub(super) fn read(hmac: Option<&str>, header: &Element) -> Option<Credentials> {
         if let Some(hmac) = hmac {
             let proof = hmac.split(',').find_map(|field| field.trim().strip_prefix("mac="));
@@ -100,7 +100,7 @@ impl Credentials {
         Some(Credentials { scheme, proof: header.text("Cred/Data") })
     }
 
-    /// Returns true if they prove the secret. `body`: the hash of the message's body.
+    /// Returns true if the credentials match the secret. `body` is the hash of the message's body.
     pub(super) fn prove(&self, secret: &str, body: &str, nonces: &Nonces, now: u64) -> bool {
         let is_given = |expected: String| expected.as_bytes().ct_eq(self.proof.as_bytes()).into();
         let body = match self.scheme {
@@ -121,11 +121,11 @@ fn nonce(nonces: &Nonces, now: u64) -> String {
     nonces.make(now - now % NONCE_CHANGES)
 }
 
-/// A demand for credentials.
+/// An authentication challenge.
 #[derive(Clone)]
 pub(super) struct Challenge {
     pub(super) scheme: Scheme,
-    /// In Base64, as it is sent.
+    /// The nonce in Base64, as it is sent.
     pub(super) nonce: String,
 }
 
@@ -176,7 +176,7 @@ impl Challenge {
     }
 }
 
-/// Returns the octets of a device's nonce. One that is not in Base64 is taken as it is.
+/// Decodes a device's nonce. A nonce that is not valid Base64 is used verbatim.
 pub(super) fn decode_nonce(nonce: &str) -> Vec<u8> {
     BASE64_STANDARD_NO_PAD.decode(nonce.trim_end_matches('=')).unwrap_or_else(|_| nonce.as_bytes().to_owned())
 }
@@ -186,7 +186,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_proof_is_that_of_the_standard() {
+    fn the_digest_matches_the_example_in_the_standard() {
         assert_eq!(proof(&secret("Bruce2", "OhBehave"), b"Nonce", None), "Zz6EivR3yeaaENcRN6lpAQ==");
     }
 

@@ -1,20 +1,21 @@
-//! The messages of a device, and the values in them.
+//! Messages from a device, and the values in them.
 
 use super::{element::Element, login::Credentials, login::hash_of_body, wbxml};
 use crate::{document::DocumentError, login::Nonces};
 use base64::{Engine, prelude::BASE64_STANDARD};
 
-/// The content types of messages. An answer has that of the request.
+/// The supported content types. A response has the content type of its request.
 const MEDIA_TYPES: [&str; 4] = [
     "application/vnd.syncml.dm+xml",
     "application/vnd.syncml.dm+wbxml",
     "application/vnd.syncml+xml",
     "application/vnd.syncml+wbxml",
 ];
-/// Octets of a device's message. It is told a smaller number, which some overstep a little.
+/// Maximum size of a device's message, in bytes. The advertised limit is lower, because some devices slightly exceed
+/// it.
 const BODY_MAX: usize = 256 * 1024;
 
-/// A message of a device.
+/// A message from a device.
 #[derive(Clone)]
 pub struct Request {
     pub(super) media_type: &'static str,
@@ -22,38 +23,39 @@ pub struct Request {
     pub(super) body: Element,
     /// Number of the message in its session.
     pub(super) id: u32,
-    /// Hash of its octets.
+    /// Hash of the encoded message.
     pub(super) hash: String,
     pub(super) credentials: Option<Credentials>,
 }
 
-/// Reason why a message cannot be read.
+/// Error from parsing a message.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ReadError {
-    /// The device speaks something else: HTTP's 415.
-    #[error("not a content type of OMA DM")]
+    /// The content type belongs to another protocol (HTTP 415).
+    #[error("not an OMA DM content type")]
     MediaType,
-    /// HTTP's 413.
-    #[error("more than 256 KiB")]
+    /// The message is too large (HTTP 413).
+    #[error("the message exceeds 256 KiB")]
     TooLarge,
-    /// The XML is unusable.
+    /// The XML is invalid.
     #[error(transparent)]
     Document(#[from] DocumentError),
-    /// The WBXML is unusable.
-    #[error("unusable WBXML: {0}")]
+    /// The WBXML is invalid.
+    #[error("invalid WBXML: {0}")]
     Wbxml(&'static str),
-    /// It is no message of OMA DM 1.2 or 1.3.
-    #[error("no message of OMA DM 1.2 or 1.3 with a number")]
+    /// The document is not an OMA DM 1.2 or 1.3 message.
+    #[error("not a valid OMA DM 1.2 or 1.3 message with a MsgID")]
     Message,
 }
 
 impl Request {
-    /// Returns true if the message has credentials that prove this [`secret`](super::secret). `now`: seconds since 1970.
+    /// Returns true if the message has credentials that match this [`secret`](super::secret). `now` is the Unix time in
+    /// seconds.
     pub fn proves(&self, secret: &str, nonces: &Nonces, now: u64) -> bool {
         self.credentials.as_ref().is_some_and(|given| given.prove(secret, &self.hash, nonces, now))
     }
 
-    /// Reads a message. `hmac`: the HTTP header `x-syncml-hmac`.
+    /// Parses a message. `hmac` is the value of the HTTP header `x-syncml-hmac`.
     ///
     /// # Errors
     /// [`ReadError`].
@@ -84,7 +86,7 @@ impl Request {
         self.header.text("Source/LocURI")
     }
 
-    /// Returns the identifier of the session. Sessions of other devices may have the same.
+    /// Returns the session identifier, which is not unique across devices.
     pub fn session(&self) -> String {
         self.header.text("SessionID")
     }
@@ -94,7 +96,7 @@ fn is_binary(media_type: &str) -> bool {
     media_type.ends_with("wbxml")
 }
 
-/// Returns a message as XML, for people.
+/// Returns a message as human-readable XML.
 pub fn shown(media_type: &str, octets: &[u8]) -> String {
     if !is_binary(media_type) {
         return String::from_utf8_lossy(octets).into_owned();
@@ -117,40 +119,40 @@ pub(super) fn write(media_type: &str, element: &Element) -> Vec<u8> {
     text.into_bytes()
 }
 
-/// A value and its place in the device's tree.
+/// A value and its location in the device's management tree.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Item {
-    /// The place, such as `./DevInfo/Man`.
+    /// The node's URI, such as `./DevInfo/Man`.
     pub uri: String,
     /// `chr`, `int`, `bool`, `node`, `b64` and others; empty for `chr`.
     pub format: String,
     /// MIME type, or the type of an alert; may be empty.
     pub media_type: String,
-    /// The value; in Base64 if the format is `b64`, which stands for all that is not text.
+    /// The value. It is in Base64 if the format is `b64`, which is used for all binary data.
     pub data: String,
 }
 
 impl Item {
-    /// Returns a node with a value of the usual format.
+    /// Returns an item with a value in the default format.
     pub(super) fn of(uri: &str, data: &str) -> Item {
         Item { uri: uri.to_owned(), data: data.to_owned(), ..Item::default() }
     }
 }
 
-/// A value on its way from a device, in one message or in several.
+/// A value that a device sends in one or more messages.
 #[derive(Clone, Debug)]
 pub(super) struct Object {
     pub(super) uri: String,
     format: String,
     media_type: String,
     pub(super) data: Vec<u8>,
-    /// Octets in all, if it comes in several messages.
+    /// Total size in bytes, if the value spans several messages.
     size: Option<usize>,
     is_split: bool,
 }
 
 impl Object {
-    /// Reads an `Item`; its command may have the meta information for all items.
+    /// Parses an `Item`. Its command may carry the meta information for all items.
     pub(super) fn read(command: &Element, item: &Element) -> Object {
         let either = |path| Some(item.text(path)).filter(|text| !text.is_empty());
         let meta = |path| either(path).unwrap_or_else(|| command.text(path));
@@ -164,12 +166,12 @@ impl Object {
         }
     }
 
-    /// Adds the next part of it.
+    /// Appends the next chunk.
     pub(super) fn append(&mut self, next: &Object) {
         self.data.extend(&next.data);
     }
 
-    /// Returns the whole value, or `None` if a part of it is missing.
+    /// Returns the whole value, or `None` if a chunk is missing.
     pub(super) fn finish(self) -> Option<Item> {
         if self.is_split && self.size.is_some_and(|size| size != self.data.len()) {
             return None;
@@ -177,7 +179,7 @@ impl Object {
         let Object { uri, media_type, .. } = self;
         Some(match String::from_utf8(self.data) {
             Ok(text) if self.format != "bin" => {
-                // Some devices indent their XML. In a value of several parts every space counts.
+                // Some devices indent their XML, but white space is significant in a chunked value.
                 let data = if self.is_split { text } else { text.trim().to_owned() };
                 Item { uri, format: self.format, media_type, data }
             }

@@ -1,11 +1,12 @@
-//! One session of a device: it logs in and says what it has to say, then it is given commands until there are no more.
+//! One device session. The device authenticates and sends its reports, then receives commands until none are left.
 //!
-//! Each command that went out is answered once, by [`Report::answers`] or by [`Session::end`]. A command goes out with the
-//! reply that it was handed over for, or [`Reply::unsent`] names it. Only after the device has refused the server's own
-//! login, and with it the commands, does the session send them again by itself: they have not run.
+//! Each sent command gets exactly one result, from [`Report::answers`] or from [`Session::end`]. A command is either
+//! included in the reply that it was passed for, or listed in [`Reply::unsent`]. The session resends commands only if
+//! the device rejected them together with the server's credentials, because they have then not run.
 //!
-//! After a login by another scheme than [`Scheme::Hmac`] the messages themselves prove nothing. Then the caller must find the
-//! session by what a stranger does not have: the connection, or a number in the address ([`Session::with_query`]).
+//! With any scheme other than [`Scheme::Hmac`], later messages are not authenticated. The caller must then look up the
+//! session by something that another client does not have: the connection, or a secret number in the URI
+//! ([`Session::with_query`]).
 
 use super::{
     element::Element,
@@ -15,13 +16,14 @@ use super::{
 use crate::login::Nonces;
 use std::mem::take;
 
-/// Octets of a message, for both ends. The device may want less.
+/// Maximum size of a message in either direction, in bytes. The device may specify a lower limit.
 const MESSAGE_MAX: usize = 64 * 1024;
-/// Octets of all the values between two replies with commands, and so of one.
+/// Maximum total size of the values received between two replies with commands, in bytes. This also limits a single
+/// value.
 const VALUES_MAX: usize = 4 * 1024 * 1024;
-/// Messages in one session; more of them come from a device in a loop.
+/// Maximum number of messages in one session. A device that sends more is stuck in a loop.
 const MESSAGES_MAX: u32 = 1_000;
-/// A command's number and the tags around its value take less than this, and so does the end of the message.
+/// Upper bound for the bytes needed by a command's number, the tags around its value, and the end of the message.
 const TAGS_MAX: usize = 50;
 
 const OK: u16 = 200;
@@ -37,20 +39,20 @@ const ABORT: u16 = 1223;
 const PART_MISSING: u16 = 1225;
 const GENERIC_ALERT: u16 = 1226;
 
-/// The caller's name for a command.
+/// The caller's identifier for a command.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct CommandId(pub u64);
 
 /// A command for a device.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Command {
-    /// Its name in answers.
+    /// The identifier that the command's result refers to.
     pub id: CommandId,
     /// The kind of command.
     pub operation: Operation,
-    /// Its target, and the value for it.
+    /// The target node and its value.
     pub item: Item,
-    /// A text that the device repeats when it tells how an `Exec` ended; may be empty.
+    /// A string that the device echoes when it reports the result of an `Exec`; may be empty.
     pub correlator: String,
 }
 
@@ -80,70 +82,70 @@ impl Operation {
 /// The content of a device's message.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Report {
-    /// The values of `./DevInfo`, which begin a session.
+    /// The values of `./DevInfo`, which the device sends at the start of a session.
     pub device_info: Vec<Item>,
-    /// The answers to commands.
+    /// The results of commands.
     pub answers: Vec<Answer>,
-    /// Generic alerts. The reply confirms them, and they do not come again.
+    /// Generic alerts. The reply acknowledges them, so the device does not send them again.
     pub alerts: Vec<Alert>,
 }
 
-/// The answer to a command.
+/// The result of a command.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Answer {
     /// The command.
     pub id: CommandId,
-    /// The device's last status for it; `None` if there was none, so that it may have run or not.
+    /// The device's last status for the command; `None` if it sent none, so the command may or may not have run.
     pub status: Option<u16>,
-    /// The values that a `Get` asked for.
+    /// The values that a `Get` requested.
     pub items: Vec<Item>,
 }
 
-/// A generic alert: how an `Exec` ended, or an event.
+/// A generic alert: the result of an `Exec`, or an event.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Alert {
-    /// That of the `Exec`; empty for an event.
+    /// The correlator of the `Exec`; empty for an event.
     pub correlator: String,
     /// The source, the type and the data.
     pub item: Item,
 }
 
-/// A message of the server.
+/// A message from the server.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Reply {
-    /// Its content type.
+    /// The content type.
     pub media_type: &'static str,
     /// The HTTP header `x-syncml-hmac`.
     pub hmac: Option<String>,
-    /// Its octets.
+    /// The encoded message.
     pub body: Vec<u8>,
-    /// Commands that are not in it.
+    /// Commands that the message does not include.
     pub unsent: Vec<(CommandId, UnsentReason)>,
-    /// True if the session ends with it and can be dropped.
+    /// True if this is the session's last message, so the session can be dropped.
     pub is_last: bool,
 }
 
 /// Reason why a command was not sent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum UnsentReason {
-    /// The device has not finished, or there was no room. It may be handed over again.
+    /// The device has not finished sending, or the message was full. The command may be passed again.
     Later,
-    /// The device does not take values of this size.
+    /// The device does not accept values of this size.
     TooLarge,
 }
 
 /// A session from its first message to its end.
 pub struct Session {
     account: Account,
-    /// The scheme by which the device has logged in.
+    /// The scheme with which the device authenticated.
     login: Option<Scheme>,
-    /// The device's latest demand for the server's credentials.
+    /// The device's latest challenge to the server.
     challenge: Challenge,
     /// True if the device needs no more credentials in this session.
     is_accepted: bool,
-    /// Times in a row that the device refused the server's credentials.
+    /// Number of consecutive times that the device rejected the server's credentials.
     refusals: u32,
-    /// Messages in a row that did not prove the device's password, and the reason for the latest.
+    /// Number of consecutive messages that failed authentication, and the reason for the latest failure.
     failed_logins: u32,
     login_failure: LoginFailure,
     /// The latest request, without its body, and the reply to it.
@@ -159,48 +161,48 @@ pub struct Session {
     /// Commands that the session itself sends with the next reply.
     queue: Vec<Delivery>,
     deliveries: Vec<Delivery>,
-    /// A value of which more is to come, and the octets of all values since the last commands.
+    /// An incomplete chunked value, and the total size of the values received since the last commands.
     object: Option<Object>,
     received_bytes: usize,
-    /// Limits of the device.
+    /// The device's size limits.
     message_max: usize,
     object_max: usize,
-    /// Address for the device's further messages; empty: the same as before.
+    /// URI for the device's next messages; empty to keep the current one.
     reply_address: String,
 }
 
-/// Reason why a message did not log the device in.
+/// Reason why a message failed authentication.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum LoginFailure {
     None,
     NoPassword,
-    /// The password was right, but everybody on the way could read it.
+    /// The password was correct, but the scheme is too weak to hide it from eavesdroppers.
     Readable,
-    /// Perhaps only the nonce was old.
+    /// The hash is wrong, possibly only because the nonce was stale.
     WrongHash,
     WrongPassword,
 }
 
-/// The end that may send commands now.
+/// The side that may send commands now.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Turn {
-    /// Neither, because the device is not logged in.
+    /// Neither side, because the device is not authenticated.
     Login,
-    /// The device has not finished.
+    /// The device has not finished sending.
     Device,
     Server,
-    /// Neither, because the device has ended the session.
+    /// Neither side, because the device has ended the session.
     Ended,
-    /// Neither, because the server ends the session.
+    /// Neither side, because the server is aborting the session.
     Abort,
 }
 
-/// A command on its way.
+/// A command in flight.
 struct Delivery {
     command: Command,
     /// Numbers of the message and of the command in it, which the device refers to.
     reference: (u32, u32),
-    /// Octets of its value that are sent.
+    /// Number of bytes of the value that have been sent.
     offset: usize,
     status: Option<u16>,
     items: Vec<Item>,
@@ -222,7 +224,7 @@ impl Delivery {
 }
 
 impl Session {
-    /// Begins a session with its first message. `now`: seconds since 1970.
+    /// Starts a session with its first message. `now` is the Unix time in seconds.
     pub fn begin(account: Account, request: Request, nonces: &Nonces, now: u64) -> (Session, Report) {
         let scheme = account.weakest.max(Scheme::Md5);
         let mut session = Session {
@@ -252,7 +254,7 @@ impl Session {
         (session, report)
     }
 
-    /// Has the device send its further messages to the server's address with this query, by which the session is found.
+    /// Makes the device send its next messages to the server's URI with this query, which identifies the session.
     #[must_use]
     pub fn with_query(self, query: &str) -> Session {
         let address = self.request.header.text("Target/LocURI");
@@ -262,8 +264,8 @@ impl Session {
         Session { reply_address, ..self }
     }
 
-    /// Returns true for the next message of this session, and for a repetition of the latest one. With any other the device
-    /// begins a new session, even if that has the same identifier.
+    /// Returns true for the next message of this session, and for a retransmission of the latest one. Any other message
+    /// starts a new session, even if it has the same session identifier.
     pub fn expects(&self, request: &Request) -> bool {
         request.hash == self.request.hash || self.precedes(request)
     }
@@ -274,7 +276,7 @@ impl Session {
         request.id > self.request.id && of(request) == of(&self.request)
     }
 
-    /// Takes the next message of the device.
+    /// Processes the device's next message.
     pub fn receive(&mut self, request: Request, nonces: &Nonces, now: u64) -> Report {
         self.is_repeated = request.hash == self.request.hash && self.reply.is_some();
         if self.is_repeated {
@@ -284,24 +286,25 @@ impl Session {
         self.read(nonces, now)
     }
 
-    /// Replaces the password of both ends, for a device that has several and has not logged in yet.
+    /// Replaces the password of both sides, for a device that has several passwords and has not authenticated yet.
     pub fn set_password(&mut self, user: &str, password: &str) {
         self.account.device_secret = secret(user, password);
         password.clone_into(&mut self.account.server_password);
     }
 
-    /// Returns true if the device has proved its password.
+    /// Returns true if the device has authenticated.
     pub fn is_logged_in(&self) -> bool {
         self.login.is_some()
     }
 
-    /// Returns the number of messages in a row by which the device could have logged in and did not, and the reason. The first one
-    /// counts only if no other nonce could have helped: a session may well begin with a question for the nonce.
+    /// Returns the number of consecutive messages that failed authentication, and the reason. A single failure is
+    /// reported only if a different nonce could not have helped, because a session may legitimately start by fetching
+    /// the nonce.
     pub fn failed_logins(&self) -> Option<(u32, &'static str)> {
         let why = match self.login_failure {
             LoginFailure::None => return None,
-            LoginFailure::NoPassword => "it sends no password",
-            LoginFailure::Readable => "it sends its password readable, which needs TLS",
+            LoginFailure::NoPassword => "the device sends no password",
+            LoginFailure::Readable => "the device sends its password in plain text, which requires TLS",
             LoginFailure::WrongHash | LoginFailure::WrongPassword => "wrong password",
         };
         let is_certain = self.failed_logins > 1 || self.login_failure == LoginFailure::WrongPassword;
@@ -313,7 +316,7 @@ impl Session {
         &self.challenge.nonce
     }
 
-    /// Ends a session of which nothing more is heard, and answers the commands that are left.
+    /// Closes an abandoned session, and returns the results of the outstanding commands.
     pub fn end(&mut self) -> Vec<Answer> {
         self.settle(false)
     }
@@ -392,11 +395,11 @@ impl Session {
         report
     }
 
-    /// Checks the device's credentials, confirms the header of its message and returns the status.
+    /// Checks the device's credentials, acknowledges the message header, and returns the status.
     fn log_in(&mut self, nonces: &Nonces, now: u64) -> u16 {
         let Request { credentials, hash, header, .. } = &self.request;
         let status = match (credentials, self.login) {
-            // One login by the others is enough for a session.
+            // Only HMAC is checked on every message. The other schemes authenticate once per session.
             (Some(given), login) if login.is_none() || given.scheme == Scheme::Hmac => {
                 let is_right = given.prove(&self.account.device_secret, hash, nonces, now);
                 let is_good = is_right && given.scheme >= self.account.weakest;
@@ -446,7 +449,7 @@ impl Session {
         self.parts.push(Element::branch(name, [vec![id], children].concat()));
     }
 
-    /// Adds the status of a command of the device, unless that wants none.
+    /// Adds the status for a device's command, unless the device specified `NoResp`.
     fn confirm(&mut self, part: &Element, status: u16) {
         if part.at("NoResp").is_some() || self.request.header.at("NoResp").is_some() {
             return;
@@ -472,8 +475,8 @@ impl Session {
     /// Returns the delivery that a status or a result refers to.
     fn delivery(&mut self, part: &Element) -> Option<&mut Delivery> {
         let command = part.number::<u32>("CmdRef")?;
-        // Without the number of a message it is that of the first one. Some devices never send it; commands of several messages
-        // hardly ever wait at the same time.
+        // By the standard, a missing MsgRef refers to the first message. Some devices never send it, and commands from
+        // several messages are rarely outstanding together, so it matches any message.
         let message = match part.at("MsgRef") {
             Some(_) => Some(part.number::<u32>("MsgRef")?),
             None => None,
@@ -487,7 +490,8 @@ impl Session {
     fn read_status(&mut self, part: &Element) {
         let Some(status) = part.number::<u16>("Data") else { return };
         if part.text("CmdRef") != "0" {
-            // Below 200 the command is still running. A wrong size has been found here, after the device's own status.
+            // Below 200, the command is still running. A size mismatch that the server detected takes precedence over
+            // the device's status.
             if let Some(delivery) =
                 self.delivery(part).filter(|delivery| status >= OK && delivery.status != Some(WRONG_SIZE))
             {
@@ -500,12 +504,12 @@ impl Session {
             self.challenge = challenge;
         }
         self.is_accepted |= status == LOGGED_IN;
-        // Credentials go out with commands only. Without them their absence is no failure.
+        // Credentials are sent only with commands, so a challenge to a message without commands is not a failure.
         let is_refused = matches!(status, WRONG_CREDENTIALS | NO_CREDENTIALS) && !self.deliveries.is_empty();
         self.refusals = if is_refused { self.refusals + 1 } else { 0 };
     }
 
-    /// Results are confirmed only if something is missing.
+    /// Processes a Results command, which is acknowledged only if it is incomplete.
     fn read_results(&mut self, part: &Element) -> Option<u16> {
         let (items, status) = self.read_items(part);
         if let Some(delivery) = self.delivery(part) {
@@ -515,7 +519,7 @@ impl Session {
         Some(status).filter(|status| *status != OK)
     }
 
-    /// Returns the items that are complete, and the status of the command that they are in.
+    /// Returns the complete items, and the status for the command that contains them.
     fn read_items(&mut self, part: &Element) -> (Vec<Item>, u16) {
         let mut items = Vec::new();
         let mut status = OK;
@@ -542,7 +546,7 @@ impl Session {
         (items, status)
     }
 
-    /// Returns the answers to all that was sent, but keeps what may be sent again with other credentials.
+    /// Returns the results of all sent commands, except those that are queued for a retry with other credentials.
     fn settle(&mut self, may_repeat: bool) -> Vec<Answer> {
         (self.object, self.received_bytes) = (None, 0);
         let all = take(&mut self.queue).into_iter().chain(take(&mut self.deliveries));
@@ -554,7 +558,8 @@ impl Session {
         to_answer.into_iter().map(Delivery::answer).collect()
     }
 
-    /// Returns the reply to the latest message, with these commands in this order. Without any, the session ends.
+    /// Returns the reply to the latest message, with these commands in this order. A reply without commands ends the
+    /// session.
     pub fn reply(&mut self, commands: Vec<Command>) -> Reply {
         if let Some(reply) = self.reply.as_ref().filter(|_| self.is_repeated) {
             let unsent = commands.iter().map(|command| (command.id, UnsentReason::Later)).collect();
@@ -586,7 +591,7 @@ impl Session {
         reply
     }
 
-    /// Adds commands to the reply until one does not fit, and returns the others.
+    /// Adds commands to the reply until one does not fit, and returns the rest.
     fn send(&mut self, commands: Vec<Command>) -> Vec<(CommandId, UnsentReason)> {
         let mut queue = Vec::new();
         let mut room = 0;
@@ -604,7 +609,7 @@ impl Session {
                 continue;
             }
             let size = self.write_part(&mut delivery, room);
-            // The order counts: after one that does not fit, or is not complete, there is no room for others.
+            // To preserve the order, no command follows one that does not fit or is incomplete.
             room = size.filter(|_| !delivery.is_partial()).map_or(0, |size| room.saturating_sub(size));
             match size {
                 Some(_) => self.deliveries.push(delivery),
@@ -614,7 +619,7 @@ impl Session {
         unsent
     }
 
-    /// Adds a command, or the next part of one, to the reply and returns its size; `None` if it does not fit.
+    /// Adds a command, or its next chunk, to the reply and returns its size; `None` if it does not fit.
     fn write_part(&mut self, delivery: &mut Delivery, bytes_max: usize) -> Option<usize> {
         let Command { operation, item, correlator, .. } = &delivery.command;
         let is_first = delivery.offset == 0;
@@ -637,7 +642,7 @@ impl Session {
         let size = |parts| write(self.request.media_type, &Element::branch("Replace", parts)).len();
         let data_bytes_max = bytes_max.checked_sub(size(content("")) + TAGS_MAX)?;
         let data = fitting(rest, data_bytes_max);
-        // A large value has its messages for itself.
+        // A chunked value does not share its messages with other commands.
         if data.len() < rest.len() && (data.is_empty() || !self.deliveries.is_empty()) {
             return None;
         }
@@ -667,8 +672,8 @@ impl Session {
         if !self.reply_address.is_empty() {
             elements.push(Element::leaf("RespURI", &self.reply_address));
         }
-        // A device answers credentials with its next nonce, but a message without commands with nothing: the nonce would
-        // be lost.
+        // A device responds to credentials with its next nonce, but does not respond to a message without commands, so
+        // the nonce would be lost.
         let has_credentials = has_commands && !self.is_accepted;
         elements.extend(self.challenge.credentials(&self.account).filter(|_| has_credentials));
         let limits = [
@@ -680,7 +685,7 @@ impl Session {
     }
 }
 
-/// Returns the beginning of a text that takes no more than `bytes_max` octets in XML, where it takes the most.
+/// Returns the longest prefix of a text that fits into `bytes_max` bytes in XML, which is the larger encoding.
 fn fitting(text: &str, bytes_max: usize) -> &str {
     let mut size = 0;
     let end = text.char_indices().find(|(_, c)| {

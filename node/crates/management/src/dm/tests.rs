@@ -1,4 +1,4 @@
-//! Whole sessions with a device of our own, golden messages, and the tools of libwbxml as a second opinion.
+//! Complete sessions with a mock device, golden messages, and cross-checks against the libwbxml tools.
 
 mod device;
 mod encoding;
@@ -43,7 +43,7 @@ fn commands(text: &str) -> Vec<Command> {
     text.lines().enumerate().map(command).collect()
 }
 
-/// Plays a session and returns what the server sent and learnt. Commands that were not sent are handed over again.
+/// Runs a session and returns a log of what the server sent and received. Unsent commands are passed again.
 fn play(mut device: Device, account: Account, commands: &[Command]) -> (String, Device) {
     let nonces = Nonces::new(b"key");
     let mut lines = Vec::new();
@@ -70,7 +70,7 @@ fn play(mut device: Device, account: Account, commands: &[Command]) -> (String, 
         for answer in report.answers {
             let values = answer.items.iter().map(|item| match item.data.len() {
                 0..50 => format!(" {}", item.data),
-                length => format!(" {length} octets"),
+                length => format!(" {length} bytes"),
             });
             let status = answer.status.map_or("none".to_owned(), |status| status.to_string());
             lines.push(format!("answer {}: {status}{}", answer.id.0, values.collect::<String>()));
@@ -79,7 +79,7 @@ fn play(mut device: Device, account: Account, commands: &[Command]) -> (String, 
         let reply = session.reply(commands.clone());
         commands.retain(|command| reply.unsent.contains(&(command.id, UnsentReason::Later)));
         lines.push(summary(&reply));
-        assert!(reply.body.len() <= device.message_max, "{} octets", reply.body.len());
+        assert!(reply.body.len() <= device.message_max, "{} bytes", reply.body.len());
         if reply.is_last || device.is_done() {
             lines.extend(
                 session.end().iter().map(|answer| format!("left {}: {:?}", answer.id.0, answer.status)),
@@ -91,7 +91,7 @@ fn play(mut device: Device, account: Account, commands: &[Command]) -> (String, 
     (lines.join("\n"), device)
 }
 
-/// Plays a session in both encodings and compares it.
+/// Runs a session in both encodings and compares its log.
 #[track_caller]
 fn check(device: impl Fn() -> Device, text: &str, expected: &str) {
     let expected = expected.lines().map(str::trim).collect::<Vec<_>>().join("\n");
@@ -102,7 +102,7 @@ fn check(device: impl Fn() -> Device, text: &str, expected: &str) {
 }
 
 #[test]
-fn both_ends_log_in_and_the_commands_are_repeated() {
+fn both_sides_authenticate_and_the_commands_are_repeated() {
     check(
         || Device { scheme: Some(Scheme::Basic), ..Device::default() },
         "Get ./DevInfo/Man
@@ -121,7 +121,7 @@ fn both_ends_log_in_and_the_commands_are_repeated() {
 }
 
 #[test]
-fn ends_that_know_their_nonces_need_no_challenge() {
+fn sides_that_know_their_nonces_need_no_challenge() {
     let device =
         Device { scheme: Some(Scheme::Md5), nonce: Nonces::new(b"key").make(NOW), ..Device::default() };
     let account = Account { next_nonce: "bm9uY2UgMA==".to_owned(), ..account() };
@@ -171,10 +171,10 @@ fn a_wrong_password_is_never_accepted() {
 fn a_failed_login_has_a_reason_as_soon_as_that_is_certain() {
     let nonces = Nonces::new(b"key");
     for (scheme, password, reasons) in [
-        (None, "sesame", [None, Some((2, "it sends no password"))]),
+        (None, "sesame", [None, Some((2, "the device sends no password"))]),
         (Some(Scheme::Md5), "Sesame", [None, Some((2, "wrong password"))]),
         (Some(Scheme::Basic), "Sesame", [Some((1, "wrong password")), Some((2, "wrong password"))]),
-        (Some(Scheme::Basic), "sesame", [None, Some((2, "it sends its password readable, which needs TLS"))]),
+        (Some(Scheme::Basic), "sesame", [None, Some((2, "the device sends its password in plain text, which requires TLS"))]),
     ] {
         let mut device = Device { scheme, password, ..Device::default() };
         let mut message = || {
@@ -191,7 +191,7 @@ fn a_failed_login_has_a_reason_as_soon_as_that_is_certain() {
 }
 
 #[test]
-fn results_need_not_say_which_message_they_answer() {
+fn results_may_omit_the_message_reference() {
     let mut device = Device::default();
     let (mut session, nonces) = begin_session(&mut device);
     let sent = read(&session.reply(commands("Get ./DevInfo/Man")));
@@ -210,7 +210,7 @@ fn results_need_not_say_which_message_they_answer() {
 }
 
 #[test]
-fn large_values_go_in_parts_both_ways() {
+fn large_values_are_chunked_in_both_directions() {
     let long = |c: char| format!("{c} <").repeat(10_000);
     let device = || {
         let mut device = Device { message_max: 16_000, ..Device::default() };
@@ -222,7 +222,7 @@ fn large_values_go_in_parts_both_ways() {
         let commands = format!("Get ./Log\nReplace ./Script={}\nGet ./DevInfo/Man", long('b'));
         let (lines, device) = play(Device { media_type, ..device() }, account(), &self::commands(&commands));
         let answers: Vec<_> = lines.lines().filter(|line| line.starts_with("answer")).collect();
-        assert_eq!(answers, ["answer 1: 200 40000 octets", "answer 2: 200", "answer 3: 200 ACME"]);
+        assert_eq!(answers, ["answer 1: 200 40000 bytes", "answer 2: 200", "answer 3: 200 ACME"]);
         assert!(lines.contains("SyncHdr=200 Results=213 Alert\n"), "{lines}");
         assert_eq!(device.tree["./Script"], long('b'));
     }
@@ -235,7 +235,7 @@ fn large_values_go_in_parts_both_ways() {
 }
 
 #[test]
-fn a_session_that_the_device_aborts_answers_its_commands() {
+fn a_session_that_the_device_aborts_completes_its_commands() {
     check(
         || Device { aborts: true, ..Device::default() },
         "Exec ./FwUpdate",
@@ -248,7 +248,7 @@ fn a_session_that_the_device_aborts_answers_its_commands() {
 }
 
 #[test]
-fn a_generic_alert_tells_how_a_command_ended() {
+fn a_generic_alert_reports_the_result_of_a_command() {
     check(
         || Device { result: Some("200"), ..Device::default() },
         "Get ./DevInfo/Mod",
@@ -261,7 +261,7 @@ fn a_generic_alert_tells_how_a_command_ended() {
     );
 }
 
-/// Begins a session of a device that knows its nonce.
+/// Starts a session with a device that knows its nonce.
 fn begin_session(device: &mut Device) -> (Session, Nonces) {
     let nonces = Nonces::new(b"key");
     device.nonce = nonces.make(NOW);
@@ -322,7 +322,7 @@ fn a_device_that_has_not_finished_gets_no_commands() {
     assert_eq!(reply.unsent, [(CommandId(1), UnsentReason::Later)]);
 }
 
-/// Takes a message with an alert that has a part of a value, and returns the reply.
+/// Sends the session an alert with one chunk of a value, and returns the reply.
 fn reply_to_part(
     session: &mut Session,
     device: &mut Device,
@@ -339,7 +339,7 @@ fn reply_to_part(
 }
 
 #[test]
-fn a_value_in_parts_must_have_its_size() {
+fn a_chunked_value_must_match_its_declared_size() {
     let mut device = Device::default();
     let (mut session, nonces) = begin_session(&mut device);
     let mut reply =
@@ -351,7 +351,7 @@ fn a_value_in_parts_must_have_its_size() {
 }
 
 #[test]
-fn a_device_in_a_loop_is_left() {
+fn the_session_of_a_looping_device_is_aborted() {
     for data in ["", &"x".repeat(100_000)] {
         let mut device = Device::default();
         let (mut session, nonces) = begin_session(&mut device);
@@ -365,13 +365,13 @@ fn a_device_in_a_loop_is_left() {
 #[test]
 fn a_notification_has_the_digest_the_session_and_the_server() {
     let octets = notification(&Account { next_nonce: "bjE=".to_owned(), ..account() }, 0x1234);
-    // Computed by another program.
+    // Computed by an independent implementation.
     let expected = "7fde6f41153e03bf8a925334d199db1902d800000012340662616e79616e";
     assert_eq!(octets.iter().map(|octet| format!("{octet:02x}")).collect::<String>(), expected);
 }
 
 #[test]
-fn a_golden_reply_has_these_octets() {
+fn a_reply_matches_the_golden_files() {
     let (mut session, _) = begin_session(&mut Device::default());
     let reply = session.reply(commands("Get ./DevDetail/FwV\nReplace ./A=<&>\nExec ./FwUpdate"));
     let golden = include_str!("golden/reply.xml").replace('\n', "");

@@ -1,4 +1,4 @@
-//! WBXML 1.2 with the code pages of SyncML 1.2: tags without attributes, text and opaque octets.
+//! WBXML 1.2 with the SyncML 1.2 code pages: tags without attributes, text and opaque data.
 
 use super::element::Element;
 
@@ -84,7 +84,7 @@ const METINF: [&str; 18] = [
 ];
 const FIRST_TAG: u8 = 0x05;
 
-/// Version 1.2, public identifier 0x1201 in two octets, UTF-8, no string table.
+/// Version 1.2, public identifier 0x1201 in two bytes, UTF-8, no string table.
 const PREAMBLE: [u8; 5] = [0x02, 0xa4, 0x01, 0x6a, 0x00];
 const SWITCH_PAGE: u8 = 0x00;
 const END: u8 = 0x01;
@@ -98,7 +98,7 @@ const TAG: u8 = 0x3f;
 
 const DEPTH_MAX: usize = 64;
 const ELEMENTS_MAX: usize = 10_000;
-/// Octets of text in a message, which may name a string of its table many times.
+/// Maximum total text in a message, in bytes. A message can reference one entry of its string table many times.
 const CONTENT_MAX: usize = 1 << 20;
 
 /// Returns true for an element of MetInf, which has a namespace and a code page of its own.
@@ -117,7 +117,7 @@ fn write_element(element: &Element, page: &mut u8, octets: &mut Vec<u8>) {
     let position = |tags: &[&str]| tags.iter().position(|tag| *tag == element.name);
     let (new_page, index) = match position(&METINF) {
         Some(index) => (1, index),
-        None => (0, position(&SYNCML).expect("the server writes only names of SyncML")),
+        None => (0, position(&SYNCML).expect("the server writes only SyncML elements")),
     };
     if *page != new_page {
         *page = new_page;
@@ -142,20 +142,20 @@ fn write_element(element: &Element, page: &mut u8, octets: &mut Vec<u8>) {
     octets.push(END);
 }
 
-/// Writes seven bits an octet, the highest first; all but the last octet have their highest bit set.
+/// Writes seven bits per byte, most significant first. All bytes except the last have their high bit set.
 fn write_number(number: u32, octets: &mut Vec<u8>) {
     let groups = (1..5).rev().filter(|group| number >> (7 * group) != 0);
     octets.extend(groups.map(|group| (number >> (7 * group)) as u8 | 0x80));
     octets.push(number as u8 & 0x7f);
 }
 
-/// Reads a message; an error names what is wrong.
+/// Parses a message. The error describes the problem.
 pub(super) fn read(octets: &[u8]) -> Result<Element, &'static str> {
     let mut reader = Reader { rest: octets, table: &[] };
     if reader.octet()? > 0x03 {
-        return Err("not WBXML 1.0 to 1.3");
+        return Err("unsupported version; expected 1.0 to 1.3");
     }
-    // A public identifier of 0 is followed by its place in the string table.
+    // A public identifier of 0 is followed by its offset in the string table.
     if reader.number()? == 0 {
         reader.number()?;
     }
@@ -181,17 +181,18 @@ pub(super) fn read(octets: &[u8]) -> Result<Element, &'static str> {
                 if content > CONTENT_MAX {
                     return Err("too much text");
                 }
-                open.last_mut().ok_or("text outside the message")?.content.extend(text);
+                open.last_mut().ok_or("text outside the root element")?.content.extend(text);
                 false
             }
-            _ if token & HAS_ATTRIBUTES != 0 || token & TAG < FIRST_TAG => return Err("an unexpected token"),
+            _ if token & HAS_ATTRIBUTES != 0 || token & TAG < FIRST_TAG => return Err("unexpected token"),
             _ => {
                 elements += 1;
                 if elements > ELEMENTS_MAX || open.len() >= DEPTH_MAX {
                     return Err("too many elements");
                 }
                 let index = usize::from((token & TAG) - FIRST_TAG);
-                // Other pages describe the device's tree, which nobody asks for: their elements have no name.
+                // Other code pages describe the device's tree, which the server never requests, so their elements get
+                // no name.
                 let name = match page {
                     0 => SYNCML.get(index),
                     1 => METINF.get(index),
@@ -202,7 +203,7 @@ pub(super) fn read(octets: &[u8]) -> Result<Element, &'static str> {
             }
         };
         if is_complete {
-            let element = open.pop().ok_or("an end without a beginning")?;
+            let element = open.pop().ok_or("END token without an open element")?;
             match open.last_mut() {
                 Some(parent) => parent.children.push(element),
                 None => return Ok(element),
@@ -218,7 +219,7 @@ struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     fn take(&mut self, length: usize) -> Result<&'a [u8], &'static str> {
-        let (octets, rest) = self.rest.split_at_checked(length).ok_or("it ends too early")?;
+        let (octets, rest) = self.rest.split_at_checked(length).ok_or("unexpected end of the message")?;
         self.rest = rest;
         Ok(octets)
     }
@@ -237,10 +238,10 @@ impl<'a> Reader<'a> {
                 return Ok(number);
             }
         }
-        Err("a number is too long")
+        Err("integer longer than 5 bytes")
     }
 
-    /// Reads what follows a token of text.
+    /// Reads the data that follows a text token.
     fn text(&mut self, token: u8) -> Result<Vec<u8>, &'static str> {
         let until_zero = |octets: &'a [u8]| octets.split(|octet| *octet == 0).next().unwrap_or_default();
         let text = match token {
@@ -252,7 +253,7 @@ impl<'a> Reader<'a> {
             TABLE_STRING => {
                 let offset = self.number()?;
                 let rest = self.table.get(offset..).filter(|rest| !rest.is_empty());
-                until_zero(rest.ok_or("a string outside the string table")?)
+                until_zero(rest.ok_or("string offset outside the string table")?)
             }
             OPAQUE => {
                 let length = self.number()?;
@@ -293,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_is_read_with_a_string_table_an_entity_and_opaque_octets() {
+    fn a_message_is_read_with_a_string_table_an_entity_and_opaque_data() {
         let octets = [
             &[0x02, 0x00, 0x00, 0x6a, 0x03][..],
             b"ab\0",
@@ -317,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_that_could_do_harm_is_refused() {
+    fn a_malformed_or_oversized_message_is_rejected() {
         let preamble = [0x02, 0xa4, 0x01, 0x6a];
         let endless =
             [&[0x02, 0x01, 0x6a, 0x7f][..], &[b'a'; 127], &[0x6d], &[0x83, 0x00].repeat(10_000)].concat();
@@ -325,10 +326,10 @@ mod tests {
             ("string outside the table", &[0x00, 0x6d, 0x83, 0x00, 0x01]),
             ("table longer than the message", &[0x7f, 0x6d, 0x01]),
             (
-                "opaque octets longer than the message",
+                "opaque data longer than the message",
                 &[0x00, 0x6d, 0xc3, 0x8f, 0xff, 0xff, 0xff, 0x7f, 0x01],
             ),
-            ("number of six octets", &[0x80, 0x80, 0x80, 0x80, 0x80, 0x00]),
+            ("number of six bytes", &[0x80, 0x80, 0x80, 0x80, 0x80, 0x00]),
             ("attributes", &[0x00, 0xed, 0x01, 0x01]),
             ("text before the first element", &[0x00, 0x03, b'a', 0x00]),
             ("depth", &[&[0x00][..], &[0x6d; 70], &[0x01; 70]].concat()),
@@ -341,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_has_seven_bits_an_octet() {
+    fn a_number_has_seven_bits_per_byte() {
         for number in [0, 0x7f, 0x80, 0x1201, 0x4000, u32::MAX] {
             let mut octets = Vec::new();
             write_number(number, &mut octets);

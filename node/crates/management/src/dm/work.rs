@@ -1,10 +1,12 @@
-//! The work of a session: asks a device what it is, changes its nodes, and gives it the commands that applications have started.
+//! The work of a session: reading the device's description, changing its nodes, and sending it the commands that
+//! applications started.
 //!
-//! A command is a node that the device executes; the mapping names it, and where there are several, the first that the device
-//! has counts. The device reports the end of a longer command by an alert with the command's name as its correlator.
+//! A command is a node that the device executes. The mapping names the node; if it names several, the first one that
+//! the device has is used. The device reports the result of a long-running command in an alert whose correlator is the
+//! command's key.
 //!
-//! The address of new software is a node below the command's. The command is executed only after the device has taken the
-//! address: otherwise it would install from no address, or from the one before.
+//! The URL of new software is a child of the command's node. The command is executed only after the device has accepted
+//! the URL, because it would otherwise install from an empty or outdated one.
 
 use super::{
     edits::Edits,
@@ -23,16 +25,16 @@ use std::{
     sync::Arc,
 };
 
-/// Type of the alerts that an `Exec` causes. The data of one with another number than these is a failure.
+/// Status codes that indicate success, also in the alert that an `Exec` causes. Any other code is a failure.
 const SUCCESSES: std::ops::Range<u16> = 200..300;
-/// The device has only begun.
+/// The device has only started the command.
 const BEGUN: u16 = 202;
 const NOT_FOUND: u16 = 404;
-/// The device has no such node, or does not execute it.
+/// The device has no such node, or cannot execute it.
 const NO_NODE: [u16; 3] = [NOT_FOUND, 405, 406];
-/// Node with the address of new software, below that of the command.
+/// Child of the command's node that holds the software URL.
 const ADDRESS: &str = "PkgURL";
-/// Minutes after which the end of a command counts as unknown, unless its argument `minutes` has others, up to a week.
+/// Minutes after which a command's outcome counts as unknown. The `minutes` argument overrides this, up to one week.
 const USUAL_MINUTES: u64 = 60;
 const MINUTES_MAX: u64 = 7 * 24 * 60;
 
@@ -40,23 +42,23 @@ const MINUTES_MAX: u64 = 7 * 24 * 60;
 #[derive(Debug)]
 pub struct Work {
     mapping: Arc<Mapping>,
-    /// Values of the device, by the addresses of its nodes.
+    /// The device's values, keyed by node URI.
     values: BTreeMap<String, Item>,
-    /// Nodes to ask for.
+    /// Nodes to read.
     questions: Vec<String>,
-    /// Nodes of which the leaves are wanted, too.
+    /// Nodes whose leaves are read as well.
     objects: Vec<String>,
     edits: Edits,
     waiting: VecDeque<common::Command>,
-    /// Commands of earlier sessions whose end the device has not reported.
+    /// Commands from earlier sessions whose result the device has not reported.
     earlier_commands: Vec<common::Command>,
     running: Option<RunningCommand>,
     outcomes: Vec<Outcome>,
-    /// Commands for which the last message had no room.
+    /// Commands that did not fit into the last message.
     unsent: Vec<Command>,
-    /// Number of the latest command of the protocol.
+    /// Id of the latest SyncML command.
     last: u64,
-    /// Seconds since 1970 at the beginning.
+    /// Start of the session, as Unix time in seconds.
     now: u64,
 }
 
@@ -75,23 +77,23 @@ enum Progress {
     NextNode,
     /// This node is to be executed.
     Ready(String),
-    /// The device has no node yet for the address of the software.
+    /// The device has no node for the software URL yet.
     NoAddress(String),
-    /// The device has not answered this operation, which concerns a command at this node.
+    /// The device has not yet responded to this operation for the command at this node.
     Sent(CommandId, Operation, String),
 }
 
 /// The next step of a session.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum NextStep {
-    /// These commands; none: the session can end.
+    /// Send these commands. An empty list means that the session can end.
     Send(Vec<Command>),
-    /// The command or the new object with this name: record that it is sent, then call [`Work::recorded`].
+    /// Record that the command or new object with this key is being sent, then call [`Work::recorded`].
     Record(String),
 }
 
 impl Work {
-    /// `now`: seconds since 1970.
+    /// Creates the work for a plan. `now` is the Unix time in seconds.
     pub fn new(plan: SessionPlan, now: u64) -> Work {
         let mut waiting = VecDeque::new();
         let mut earlier_commands = Vec::new();
@@ -100,9 +102,9 @@ impl Work {
             let end = match &command.send_record {
                 None if command.is_cancelled => Some("cancelled before it was sent"),
                 None => None,
-                // It has restarted: otherwise it would not begin a session.
+                // A new session implies that the device has restarted.
                 Some(_) if matches!(command.kind, CommandKind::Reboot | CommandKind::Reset) => Some(""),
-                // Its report may be in this session.
+                // The device may report the result in this session.
                 Some(_) => {
                     earlier_commands.push(command);
                     continue;
@@ -133,7 +135,7 @@ impl Work {
         }
     }
 
-    /// Takes what a message of the device reports.
+    /// Processes the report in a device's message.
     pub fn take(&mut self, report: &Report) {
         let answers = report.answers.iter().flat_map(|answer| &answer.items);
         for item in report.device_info.iter().chain(answers) {
@@ -170,7 +172,7 @@ impl Work {
                 *progress = Progress::NoAddress(node);
                 return;
             }
-            // It has not run, so another node may be tried.
+            // The command has not run, so another node can be tried.
             (Operation::Exec | Operation::Add, status) if NO_NODE.contains(&status) && !nodes.is_empty() => {
                 *progress = Progress::NextNode;
                 return;
@@ -198,12 +200,12 @@ impl Work {
         std::mem::take(&mut self.outcomes)
     }
 
-    /// Takes back commands for which the last message had no room: they come next.
+    /// Requeues the commands that did not fit into the last message, to be sent next.
     pub fn put_back(&mut self, unsent: Vec<Command>) {
         self.unsent = unsent;
     }
 
-    /// Returns what comes next.
+    /// Returns the next step.
     pub fn next_step(&mut self) -> NextStep {
         if !self.unsent.is_empty() {
             return NextStep::Send(std::mem::take(&mut self.unsent));
@@ -246,7 +248,7 @@ impl Work {
         NextStep::Send(Vec::new())
     }
 
-    /// Ends the commands that were sent too long ago. Comes last: the device has said all that it has to say.
+    /// Completes the commands that have timed out. This runs last, after the device has sent all its reports.
     fn end_overdue(&mut self) {
         let now = self.now;
         let is_overdue = |command: &common::Command| {
@@ -261,7 +263,7 @@ impl Work {
         self.outcomes.extend(overdue.iter().map(|command| end_of(command, Some(("9002", text)))));
     }
 
-    /// Returns what [`NextStep::Record`] named, or leaves it out if it could not be recorded.
+    /// Returns the commands for the key that [`NextStep::Record`] named, or skips them if they could not be recorded.
     pub fn recorded(&mut self, is_recorded: bool) -> NextStep {
         if self.edits.to_record().is_some() {
             self.edits.handle_record(is_recorded);
@@ -301,7 +303,7 @@ impl Work {
         vec![command]
     }
 
-    /// Returns the version of the device's software, as far as it has said.
+    /// Returns the device's software version; empty if it has not been reported.
     pub fn software(&self) -> &str {
         self.value("./DevDetail/SwV").unwrap_or_default()
     }
@@ -310,13 +312,13 @@ impl Work {
         self.values.get(node).map(|item| item.data.as_str())
     }
 
-    /// Returns what the device has said of itself so far, as management objects.
+    /// Returns the device's description so far, as management objects.
     pub fn objects(&self) -> Vec<Object> {
         let values = self.values.iter().map(|(node, item)| (node.clone(), item.data.clone())).collect();
         self.mapping.objects("", &DeviceId::default(), &values)
     }
 
-    /// Returns the values of the leaves directly below a node, without its address.
+    /// Returns the values of the leaves directly below a node, without the node's URI.
     pub fn parameters_of(&self, object: &str) -> Vec<(String, String)> {
         let below =
             self.values.iter().filter(|(_, item)| item.format != "node").filter_map(|(node, item)| {
@@ -326,7 +328,7 @@ impl Work {
         below.collect()
     }
 
-    /// Returns the position that the device has told.
+    /// Returns the position that the device has reported.
     pub fn position(&self) -> Option<Position> {
         self.mapping.position(|node| self.value(node))
     }
@@ -373,7 +375,7 @@ mod tests {
         }
     }
 
-    /// Returns the codes of the faults with which commands have ended.
+    /// Returns the fault codes of the finished commands.
     fn ended(work: &mut Work) -> Vec<Option<String>> {
         let code = |outcome| match outcome {
             Outcome::Ended(end) => end.fault.map(|fault| fault.code),
@@ -403,7 +405,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_a_download_comes_by_an_alert() {
+    fn the_result_of_a_download_arrives_in_an_alert() {
         let mut work = work(vec![command("k", CommandKind::Download)]);
         work.next_step();
         let address = sent(work.recorded(true));
@@ -426,7 +428,7 @@ mod tests {
     }
 
     #[test]
-    fn a_download_begins_only_with_its_address() {
+    fn a_download_starts_only_after_its_url_is_accepted() {
         for (statuses, expected) in [
             (&[200, 200][..], "Replace Exec"),
             (&[404, 200, 200], "Replace Add Exec"),
@@ -451,7 +453,7 @@ mod tests {
     }
 
     #[test]
-    fn a_late_report_counts_and_silence_has_the_time_of_the_command() {
+    fn a_late_report_counts_and_a_missing_one_times_out() {
         let began = |minutes_ago: u64, minutes: Option<&str>| {
             let sent = common::SendRecord { at: 1_000_000 - 60 * minutes_ago, software: String::new() };
             let arguments = minutes.map(|minutes| ("minutes".to_owned(), minutes.to_owned()));
@@ -477,7 +479,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_without_a_node_says_so() {
+    fn a_command_without_a_node_fails() {
         let mut work = work(vec![command("k", CommandKind::Upload)]);
         assert_eq!(sent(work.next_step()), []);
         assert_eq!(ended(&mut work), [Some("9000".to_owned())]);

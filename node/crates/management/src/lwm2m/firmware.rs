@@ -1,10 +1,10 @@
-//! The progress of a firmware update, by the object 5.
+//! Tracks a firmware update through object 5.
 //!
-//! Devices skip states, so only the last state and result count, and a new version of the firmware.
+//! Devices skip states, so only the latest state, the latest result and a change of the firmware version are evaluated.
 
 use super::{Entry, Value, objects::integer};
 
-/// The texts of Update Result, from 2 on.
+/// Descriptions of the Update Result codes, starting at 2.
 const FAILURES: [&str; 8] = [
     "not enough flash memory",
     "out of memory",
@@ -15,23 +15,24 @@ const FAILURES: [&str; 8] = [
     "the update has failed",
     "unsupported protocol",
 ];
-/// The schemes of Protocol Support, by their numbers.
+/// The URI schemes, indexed by their Protocol Support value.
 const SCHEMES: [&str; 4] = ["coap", "coaps", "http", "https"];
 
 /// The stage of an update.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Progress {
-    /// The device is at work, or has not said yet.
+    /// The update is in progress, or the device has not reported a state yet.
     Running,
-    /// The package is there, and the device must be told to install it.
+    /// The package is downloaded, and the server must trigger its installation.
     Downloaded,
-    /// The new firmware runs.
+    /// The new firmware is running.
     Done,
     /// The device reports a failure, with its Update Result.
     Failed(i64, &'static str),
 }
 
-/// Judges the values of `/5/0`. `has_new_version`: the device runs another firmware than at the beginning.
+/// Evaluates the values of `/5/0`. `has_new_version` means that the firmware version has changed since the update
+/// started.
 pub fn progress(entries: &[Entry], has_new_version: bool) -> Progress {
     match (integer(entries, 3), integer(entries, 5)) {
         (_, Some(result @ 2..)) => {
@@ -45,7 +46,7 @@ pub fn progress(entries: &[Entry], has_new_version: bool) -> Progress {
     }
 }
 
-/// Returns true if the device cannot fetch a package from this URL itself, and takes it from its server.
+/// Returns true if the device cannot download a package from this URL itself, so the server must push it.
 pub fn needs_push(entries: &[Entry], url: &str) -> bool {
     let protocols: Vec<&Value> = entries
         .iter()

@@ -1,27 +1,27 @@
-//! The management objects of ETSI M2M that the objects Device (3) and Location (6) fill.
+//! Maps the LwM2M Device (3) and Location (6) objects to ETSI M2M management objects.
 
 use super::{Entry, Value};
 use crate::{location::Position, mapping::Object};
 
-/// The resources of the object Device that [`of_device`] uses.
+/// The resources of the Device object that [`of_device`] uses.
 pub const DEVICE_RESOURCES: [u16; 11] = [0, 1, 2, 3, 9, 10, 17, 18, 19, 20, 21];
-/// `battStatus` by the number that the device has for it.
+/// `battStatus` values, indexed by the device's Battery Status.
 const BATTERY_STATES: [&str; 7] =
     ["NORMAL", "CHARGING", "CHARGE_COMPLETE", "DAMAGED", "LOW_BATTERY", "NOT_INSTALLED", "UNKNOWN"];
-/// `softwareVersion` holds no more characters.
+/// Maximum length of `softwareVersion`.
 const SOFTWARE_VERSION_MAX: usize = 32;
 
-/// Returns the value of a resource among those of one object instance.
+/// Returns the value of a resource from the entries of one object instance.
 pub fn value(entries: &[Entry], resource: u16) -> Option<&Value> {
     entries.iter().find(|entry| entry.path.ids().get(2) == Some(&resource)).map(|entry| &entry.value)
 }
 
-/// Returns such a value as text, without characters that no document can have.
+/// Returns a resource's value as text, without control characters.
 pub fn text(entries: &[Entry], resource: u16) -> Option<String> {
     value(entries, resource).map(|value| value.to_string().chars().filter(|c| !c.is_control()).collect())
 }
 
-/// Returns such a value if it is an integer.
+/// Returns a resource's value if it is an integer.
 pub fn integer(entries: &[Entry], resource: u16) -> Option<i64> {
     text(entries, resource)?.parse().ok()
 }
@@ -72,7 +72,7 @@ pub fn of_device(entries: &[Entry], endpoint: &str, has_firmware_update: bool) -
     objects
 }
 
-/// Returns the position in the values of `/6/0`. `time` writes seconds since 1970.
+/// Returns the position in the values of `/6/0`. `time` formats a Unix time in seconds.
 pub fn position(entries: &[Entry], time: impl Fn(i64) -> String) -> Option<Position> {
     let number = |resource| text(entries, resource)?.parse().ok();
     Position::new(number(0)?, number(1)?, number(3), &integer(entries, 5).map(time).unwrap_or_default())

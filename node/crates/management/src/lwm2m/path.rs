@@ -1,18 +1,18 @@
-//! Addresses in a device.
+//! Paths in a device's object tree.
 
 use std::fmt;
 
-/// The numbers of an object, its instance, a resource and its instance, as far as they are named.
+/// A path of up to four ids: object, object instance, resource and resource instance.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct ResourcePath(Vec<u16>);
 
 impl ResourcePath {
-    /// Returns the path of these numbers.
+    /// Returns the path with these ids.
     pub fn of(ids: &[u16]) -> ResourcePath {
         ResourcePath(ids.to_vec())
     }
 
-    /// Reads `/3/0/9`, also as the tree writes it: `./3/0/r9`, and `./3/0/r7.1` for an instance of a resource.
+    /// Parses `/3/0/9`, and also the tree's notation: `./3/0/r9`, or `./3/0/r7.1` for a resource instance.
     pub fn parse(text: &str) -> Option<ResourcePath> {
         let segments = text.trim().split(['/', '.']).filter(|segment| !segment.is_empty());
         let ids: Vec<u16> =
@@ -20,7 +20,7 @@ impl ResourcePath {
         (ids.len() <= 4).then_some(ResourcePath(ids))
     }
 
-    /// Returns its numbers.
+    /// Returns the ids.
     pub fn ids(&self) -> &[u16] {
         &self.0
     }

@@ -3,35 +3,35 @@
 use super::ResourcePath;
 use std::collections::HashSet;
 
-/// Limit of objects and instances in a registration.
+/// Maximum number of objects and instances in a registration.
 const OBJECTS_MAX: usize = 2_000;
 const LIFETIME_DEFAULT: u32 = 86_400;
 
 /// The name, version, lifetime and objects of a device.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Registration {
-    /// The name that it gives itself.
+    /// The endpoint client name.
     pub endpoint: String,
-    /// Its version of LwM2M.
+    /// The LwM2M version.
     pub version: String,
-    /// Seconds until it counts as gone without an update.
+    /// Seconds after which the registration expires without an update.
     pub lifetime: u32,
-    /// True if it sleeps between its messages.
+    /// True if the device uses queue mode, in which it sleeps between messages.
     pub is_queued: bool,
-    /// The path above its objects; mostly empty.
+    /// The path prefix of the objects; usually empty.
     pub root: String,
-    /// Its object instances, and its objects without any.
+    /// The object instances, and the objects that have no instances.
     pub objects: Vec<ResourcePath>,
 }
 
-/// The reason why a registration is refused.
+/// Reason why a registration is rejected.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RegistrationError {
-    /// The lifetime is no number.
-    #[error("lt: no number of seconds")]
+    /// The lifetime is not a number.
+    #[error("lt: invalid lifetime; expected a number of seconds")]
     Lifetime,
-    /// The list is too long.
-    #[error("more than {OBJECTS_MAX} objects and instances")]
+    /// The object list is too long.
+    #[error("the registration has more than {OBJECTS_MAX} objects and instances")]
     TooManyObjects,
 }
 
@@ -49,7 +49,7 @@ impl Default for Registration {
 }
 
 impl Registration {
-    /// Takes the query and the payload of a registration or an update. What they leave out stays.
+    /// Applies the query and payload of a Register or Update request. Omitted fields keep their values.
     ///
     /// # Errors
     /// [`RegistrationError`].
@@ -62,7 +62,7 @@ impl Registration {
                 ("lt", seconds) => {
                     self.lifetime = seconds.parse().map_err(|_| RegistrationError::Lifetime)?
                 }
-                // In 1.1 the binding no longer tells.
+                // Since 1.1, a binding without Q no longer implies that queue mode is off.
                 ("b", binding) if self.version == "1.0" => self.is_queued = binding.contains('Q'),
                 ("b", binding) => self.is_queued |= binding.contains('Q'),
                 ("Q", _) => self.is_queued = true,
@@ -89,7 +89,7 @@ impl Registration {
         if objects.len() > OBJECTS_MAX {
             return Err(RegistrationError::TooManyObjects);
         }
-        // Wakaama names some twice.
+        // Wakaama lists some objects twice.
         let mut paths = HashSet::new();
         objects.retain(|path| paths.insert(path.clone()));
         self.objects = objects;
@@ -102,7 +102,7 @@ impl Registration {
         self.objects.iter().any(|path| path.ids() == instance)
     }
 
-    /// Returns its parts by name, as the tree shows them.
+    /// Returns the fields by name, as the tree stores them.
     pub fn parameters(&self) -> Vec<(&'static str, String)> {
         let objects: Vec<String> = self.objects.iter().map(ResourcePath::to_string).collect();
         vec![

@@ -1,4 +1,5 @@
-//! The table of resources: their types, which TLV does not tell, and the containers that their values fill.
+//! Resource definitions: the type of each resource, which TLV does not encode, and the container that stores its
+//! values.
 
 use super::{Kind, ResourcePath};
 use crate::mapping::{cells, separator};
@@ -15,7 +16,7 @@ const KINDS: [(&str, Kind); 7] = [
     ("link", Kind::Link),
 ];
 
-/// The rows by object and resource; `None` stands for every object.
+/// Resource definitions, keyed by object and resource id. An object id of `None` matches every object.
 #[derive(Clone, Debug)]
 pub struct Resources(BTreeMap<(Option<u16>, u16), Row>);
 
@@ -27,41 +28,41 @@ struct Row {
     unit: String,
 }
 
-/// The place of the values of a resource.
+/// The destination of a resource's values.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Container {
     /// The name of the container.
     pub name: String,
-    /// The name of the readings in it.
+    /// The name of the readings in the container.
     pub reading: String,
-    /// Their unit.
+    /// The unit of the readings.
     pub unit: Option<String>,
 }
 
-/// A mistake in a table.
+/// Error in a CSV file of resource definitions.
 #[derive(Debug, thiserror::Error)]
 pub enum TableError {
-    /// The first line has other names.
+    /// The header row lacks a required column.
     #[error(
         "line 1: expected the columns resource, type, container and unit, separated by commas, semicolons or tabs"
     )]
     Columns,
-    /// The file is no table.
-    #[error("failed to read the table")]
+    /// The file is not valid CSV.
+    #[error("failed to parse the CSV file")]
     Table(#[from] csv::Error),
-    /// A cell of this line is wrong.
+    /// A cell in this line is invalid.
     #[error("line {0}: {1:?} {2}")]
     Cell(usize, String, &'static str),
 }
 
 impl Default for Resources {
     fn default() -> Resources {
-        Resources(BTreeMap::new()).with(STANDARD).expect("the table of this crate is right")
+        Resources(BTreeMap::new()).with(STANDARD).expect("the built-in resource definitions are valid")
     }
 }
 
 impl Resources {
-    /// Adds the rows of an operator's table, which replace those for the same resources.
+    /// Adds the rows of an operator's CSV file, which replace existing rows for the same resources.
     ///
     /// # Errors
     /// [`TableError`].
@@ -85,17 +86,17 @@ impl Resources {
                 .map(|column| column.and_then(|column| cells.get(column)).cloned().unwrap_or_default());
             let wrong = |cell: &str, why| TableError::Cell(line, cell.to_owned(), why);
             let key = key(&resource)
-                .ok_or_else(|| wrong(&resource, "is no object and resource, such as 3303/5700"))?;
+                .ok_or_else(|| wrong(&resource, "is not a valid resource; expected object and resource ids such as 3303/5700"))?;
             let row = KINDS.iter().find(|(name, _)| name.eq_ignore_ascii_case(&kind));
             let (_, kind) = row.ok_or_else(|| {
-                wrong(&kind, "is none of integer, time, float, boolean, string, opaque, link")
+                wrong(&kind, "is not a valid type; expected integer, time, float, boolean, string, opaque or link")
             })?;
             let is_name = container.len() <= 64
                 && container.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
             if !is_name || (key.0.is_none() && !container.is_empty()) {
                 return Err(wrong(
                     &container,
-                    "is no container: it needs one object, and a name of letters, digits, - and _",
+                    "is not a valid container; it requires a specific object id and a name of at most 64 letters, digits, - and _",
                 ));
             }
             self.0.insert(key, Row { kind: *kind, container, unit });
@@ -108,7 +109,7 @@ impl Resources {
         self.row(path).map(|row| row.kind)
     }
 
-    /// Returns the resources of an object instance that fill containers.
+    /// Returns the resources of an object instance that are mapped to containers.
     pub fn observed<'a>(&'a self, instance: &'a ResourcePath) -> impl Iterator<Item = ResourcePath> + 'a {
         let object = instance.ids().first().copied();
         let rows =
@@ -116,7 +117,7 @@ impl Resources {
         rows.map(|((_, resource), _)| instance.child(*resource))
     }
 
-    /// Returns the place for a value of a resource. Those that the table lacks go to a container for their object.
+    /// Returns the destination of a resource's values. An unmapped resource uses a container named after its object.
     pub fn container(&self, path: &ResourcePath) -> Option<Container> {
         let [object, instance, ref below @ ..] = *path.ids() else { return None };
         let below: Vec<String> = below.iter().map(u16::to_string).collect();
@@ -139,7 +140,7 @@ impl Resources {
     }
 }
 
-/// Reads `3303/5700`, `*/5700`, or a whole path, whose instance does not count.
+/// Parses `3303/5700`, `*/5700`, or a full path, whose instance id is ignored.
 fn key(text: &str) -> Option<(Option<u16>, u16)> {
     let segments: Vec<&str> = text.trim_matches('/').split('/').collect();
     let ([object, resource] | [object, _, resource]) = segments[..] else { return None };

@@ -1,11 +1,11 @@
-//! SenML in JSON and CBOR (RFC 8428), and the JSON of LwM2M 1.0 that it came from.
+//! SenML in JSON and CBOR (RFC 8428), and the related JSON format of LwM2M 1.0.
 
 use super::{ENTRIES_MAX, Entry, PayloadError, ResourcePath, Value, value::widen};
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
 use ciborium_ll::{Decoder, Header, simple};
 use serde_json::Value as Json;
 
-/// The labels of CBOR, from -6 on.
+/// The names of the CBOR labels, starting at -6.
 const LABELS: [&str; 15] =
     ["bs", "bv", "bu", "bt", "bn", "bver", "n", "u", "v", "vs", "vb", "s", "t", "ut", "vd"];
 const NO_JSON: PayloadError = PayloadError::Malformed("SenML in JSON");
@@ -43,7 +43,7 @@ pub(super) fn read_json(path: &ResourcePath, payload: &[u8]) -> Result<Vec<Entry
     let json: Json = serde_json::from_slice(payload).map_err(|_| NO_JSON)?;
     let records: Result<Vec<Record>, _> = match (&json, &json["e"]) {
         (Json::Array(records), _) => records.iter().map(|one| record(one, false)).collect(),
-        // The base values stand beside the list.
+        // In the LwM2M 1.0 format, the base values are siblings of the list.
         (_, Json::Array(records)) => {
             [&json].into_iter().chain(records).map(|one| record(one, true)).collect()
         }
@@ -162,7 +162,7 @@ fn scalar(decoder: &mut Decoder<&[u8]>, header: Header) -> Result<Value, Payload
     }
 }
 
-/// Joins each record with the base values before it.
+/// Resolves each record against the preceding base values.
 fn resolve(path: &ResourcePath, records: Vec<Record>) -> Result<Vec<Entry>, PayloadError> {
     if records.len() > ENTRIES_MAX {
         return Err(PayloadError::TooLong);
@@ -172,7 +172,7 @@ fn resolve(path: &ResourcePath, records: Vec<Record>) -> Result<Vec<Entry>, Payl
     for record in records {
         for field in record.iter().filter(|(label, _)| ["bn", "bt", "bu", "bv"].contains(&label.as_str())) {
             base.retain(|(label, _)| *label != field.0);
-            // Every record repeats it, and no name or unit is so long.
+            // Drop an oversized base value: every record would repeat it, and no valid name or unit is that long.
             base.extend((field.1.to_string().len() <= 64).then(|| field.clone()));
         }
         let get = |wanted: &str| {
@@ -182,7 +182,7 @@ fn resolve(path: &ResourcePath, records: Vec<Record>) -> Result<Vec<Entry>, Payl
         let number =
             |label| text(label).and_then(|text| text.parse::<f64>().ok()).filter(|number| number.is_finite());
         let name = text("bn").unwrap_or_default() + &text("n").unwrap_or_default();
-        // A name without a slash at its beginning is below the path that was asked for.
+        // A name without a leading slash is relative to the requested path.
         let name = if name.starts_with('/') { name } else { format!("{path}/{name}") };
         let value = match (number("bv"), number("v")) {
             (Some(base), Some(value)) => Some(Value::Float(base + value)),

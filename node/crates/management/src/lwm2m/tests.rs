@@ -20,14 +20,14 @@ fn check(format: u32, path: &str, payload: &[u8], expected: &str) {
 }
 
 #[test]
-fn tlv_is_read_in_the_types_of_the_table() {
+fn tlv_is_read_with_the_defined_resource_types() {
     let recorded = octets("c800144f70656e204d6f62696c6520416c6c69616e6365 8606410001410105 c10964");
     let expected =
         r#"/3/0/0=Text("Open Mobile Alliance") /3/0/6/0=Integer(1) /3/0/6/1=Integer(5) /3/0/9=Integer(100)"#;
     check(TLV, "/3/0", &recorded, expected);
     check(1_542, "/3303", &octets("0701 e4164441a8cccd"), "/3303/1/5700=Float(21.1)");
     check(TLV, "/4/0/2", &octets("c102a5"), "/4/0/2=Integer(-91)");
-    // Objects that the table lacks, and a number where another type belongs.
+    // Objects without a definition, and an integer where another type is expected.
     check(
         TLV,
         "/31024/10",
@@ -36,12 +36,12 @@ fn tlv_is_read_in_the_types_of_the_table() {
     );
     check(TLV, "/3303/0", &octets("e1164405"), "/3303/0/5700=Float(5.0)");
     for broken in ["c8", "c80014 4f", "0200 0000", "8206 8006"] {
-        check(TLV, "/3", &octets(broken), "the payload is no TLV");
+        check(TLV, "/3", &octets(broken), "the payload is not valid TLV");
     }
 }
 
 #[test]
-fn tlv_that_was_written_is_read() {
+fn tlv_round_trips() {
     let values = [
         (1, Value::Integer(-129)),
         (2, Value::Integer(128)),
@@ -54,7 +54,7 @@ fn tlv_that_was_written_is_read() {
 }
 
 #[test]
-fn senml_is_joined_before_its_names_are_read() {
+fn senml_base_values_are_resolved_before_names_are_parsed() {
     let json = br#"[{"bn":"/3/","bt":1700000000,"n":"0/9","v":5.0},{"n":"0/0","vs":"ACME","t":-5},{"n":"x","v":1},{"bn":"","n":"/3303/0/5700","v":"21.5"}]"#;
     let expected =
         r#"/3/0/9=Integer(5)@1700000000 /3/0/0=Text("ACME")@1699999995 /3303/0/5700=Float(21.5)@1700000000"#;
@@ -72,9 +72,9 @@ fn senml_is_joined_before_its_names_are_read() {
     ] {
         check(112, "", &octets(cbor), "/3303/0/5700=Float(21.5)");
     }
-    check(112, "", &octets("9b00ffffffffffffff a1 00 7b00ffffffffffffff"), "the payload is no SenML in CBOR");
+    check(112, "", &octets("9b00ffffffffffffff a1 00 7b00ffffffffffffff"), "the payload is not valid SenML in CBOR");
     check(0, "/3/0/9", b"100", "/3/0/9=Integer(100)");
-    check(41, "/3/0", b"<a/>", "Content-Format 41 is not read");
+    check(41, "/3/0", b"<a/>", "Content-Format 41 is not supported");
 }
 
 #[test]
@@ -91,7 +91,7 @@ fn cbor_numbers_keep_their_decimal_digits() {
         check(112, "", &octets(&cbor), &format!("/3303/0/5700={expected}"));
     }
     for broken in ["c4 01", "c4 81 20", "c4 9f 20 01 01 ff", "c4 82 20 f94d60", "c4 82 190200 01"] {
-        check(112, "", &octets(&format!("81 a1 02 {broken}")), "the payload is no SenML in CBOR");
+        check(112, "", &octets(&format!("81 a1 02 {broken}")), "the payload is not valid SenML in CBOR");
     }
 }
 
@@ -124,7 +124,7 @@ fn registrations_are_read_as_devices_write_them() {
 }
 
 #[test]
-fn an_update_is_judged_by_its_last_state() {
+fn update_progress_follows_from_the_last_state() {
     for (state, result, has_new_version, expected) in [
         (1, 0, false, Progress::Running),
         (2, 0, false, Progress::Downloaded),
@@ -139,7 +139,7 @@ fn an_update_is_judged_by_its_last_state() {
 }
 
 #[test]
-fn a_table_is_read_as_people_save_it() {
+fn a_csv_file_is_read_as_spreadsheets_save_it() {
     let table = Resources::default()
         .with("\u{feff}\r\nResource;Type;Unit;Container\r\n\r\n/3303/0/5700; Float ;K;heat\r\n;;;\r\n")
         .unwrap();
@@ -152,5 +152,5 @@ fn a_table_is_read_as_people_save_it() {
         Container { name: "object9".to_owned(), reading: "r1".to_owned(), unit: None }
     );
     let error = Resources::default().with("resource,type\n3303/5700,real").unwrap_err();
-    assert!(error.to_string().starts_with("line 2: \"real\" is none of"), "{error}");
+    assert!(error.to_string().starts_with("line 2: \"real\" is not a valid type"), "{error}");
 }

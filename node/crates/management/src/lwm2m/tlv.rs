@@ -1,4 +1,4 @@
-//! The format TLV (LwM2M 1.1 Core 7.4.3).
+//! The TLV format (LwM2M 1.1 Core 7.4.3).
 
 use super::{ENTRIES_MAX, Entry, Kind, PayloadError, ResourcePath, Resources, Value, value::widen};
 
@@ -18,7 +18,8 @@ pub(super) fn read(
     Ok(entries)
 }
 
-/// Reads the elements inside of another one. `parent_level`: the position of that one's number in a path; 0 at the top.
+/// Parses the elements nested in a parent. `parent_level` is the index of the parent's id in a path, or 0 at the top
+/// level.
 fn read_level(
     above: &[u16],
     parent_level: usize,
@@ -42,7 +43,7 @@ fn read_level(
             RESOURCE_INSTANCE => 3,
             _ => 2,
         };
-        // Some devices leave the only instance of an object out.
+        // Some devices omit the only instance of an object.
         let parent = if above.len() == 1 && level == 2 { &[above[0], 0] } else { above };
         let path = ResourcePath::of(parent.get(..level).filter(|_| level > parent_level).ok_or(MALFORMED)?)
             .child(id);
@@ -58,7 +59,7 @@ fn read_level(
     Ok(())
 }
 
-/// Reads a value in its type. If that is not known or does not fit, the value is what it looks like.
+/// Parses a value of the given type. If the type is unknown or does not match, it is inferred from the bytes.
 fn value(octets: &[u8], kind: Option<Kind>) -> Value {
     let integer = || {
         let first = i64::from(octets.first()?.cast_signed());

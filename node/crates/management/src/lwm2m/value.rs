@@ -4,7 +4,7 @@ use super::ResourcePath;
 use data_encoding::HEXLOWER_PERMISSIVE;
 use std::fmt;
 
-/// The type of a resource. A time is an integer of seconds since 1970.
+/// The type of a resource. A time is an integer Unix time in seconds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[allow(missing_docs)]
 pub enum Kind {
@@ -32,13 +32,13 @@ pub enum Value {
 /// A value that a device has reported.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Entry {
-    /// Its resource.
+    /// The resource's path.
     pub path: ResourcePath,
     /// The value.
     pub value: Value,
-    /// Its time as SenML has it: seconds since 1970, or from now if it is below 2^28.
+    /// The SenML time in seconds: Unix time, or relative to now if it is below 2^28.
     pub time: Option<f64>,
-    /// Its unit, if the device names one.
+    /// The unit, if the device reports one.
     pub unit: Option<String>,
 }
 
@@ -49,7 +49,8 @@ impl Entry {
 }
 
 impl Value {
-    /// Reads a value as people and the format text write it. Without a type it is what it looks like.
+    /// Parses a value from user input or from the plain text format. Without `kind`, the type is inferred from the
+    /// text.
     pub fn parse(text: &str, kind: Option<Kind>) -> Option<Value> {
         let trimmed = text.trim();
         let float = || trimmed.parse().ok().filter(|number: &f64| number.is_finite());
@@ -78,22 +79,22 @@ impl Value {
         }
     }
 
-    /// Returns it in another type, if it says the same there.
+    /// Converts the value to another type, if that type can represent it.
     pub(super) fn converted(&self, kind: Kind) -> Option<Value> {
         let is_opaque = matches!(self, Value::Opaque(_)) || kind == Kind::Opaque;
         Value::parse(&self.to_string(), Some(kind)).filter(|_| !is_opaque)
     }
 }
 
-/// Converts a 32-bit float by its shortest decimal form, so that 21.1 does not become 21.100000381469727. A whole number stays
-/// exact, because counters and times are sent in this form, too.
+/// Converts a 32-bit float via its shortest decimal form, so that 21.1 does not become 21.100000381469727. A whole
+/// number stays exact, because counters and times are also sent as floats.
 pub(super) fn widen(number: f32) -> f64 {
     let exact = f64::from(number);
     if exact.fract() == 0.0 { exact } else { number.to_string().parse().unwrap_or(exact) }
 }
 
 impl fmt::Display for Value {
-    /// Writes it so that [`Value::parse`] reads it.
+    /// Formats the value so that [`Value::parse`] can parse it.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Value::Integer(number) => write!(f, "{number}"),

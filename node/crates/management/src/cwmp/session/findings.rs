@@ -1,37 +1,38 @@
-//! The parameters that a device has told in a session, and the wanted objects that are known completely.
+//! The parameters that a device reported in a session, and the requested objects that were read completely.
 
 use super::{ROOTS, UNKNOWN_NAME};
 use crate::{common::Fault, cwmp::message::Parameter, edit::is_secret};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Most octets of a value that is kept. TR-181 has none above 32 KiB; a vendor's own can be a whole log.
+/// Maximum size of a stored value, in bytes. No TR-181 value exceeds 32 KiB, but a vendor parameter can hold a whole
+/// log.
 const VALUE_BYTES_MAX: usize = 64 << 10;
 
-/// An object of the device's data model, as far as it was asked for.
+/// The result of reading an object of the device's data model.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ObjectReport {
-    /// Names and values of the parameters directly in it.
+    /// Names and values of the object's direct parameters.
     pub parameters: Vec<(String, String)>,
-    /// Why there are none, or not all of them.
+    /// The reason why some or all parameters are missing.
     pub fault: Option<Fault>,
 }
 
 /// A table that the device has listed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TableReport {
-    /// Its path below the root: `WiFi.Radio.`.
+    /// The path below the root, such as `WiFi.Radio.`.
     pub path: String,
-    /// All objects in it: `WiFi.Radio.1`.
+    /// All objects in the table, such as `WiFi.Radio.1`.
     pub instances: BTreeSet<String>,
 }
 
-/// The facts from one session.
+/// The data collected in one session.
 #[derive(Debug)]
 pub(super) struct Findings {
     /// Path of the data model's root.
     pub(super) root: &'static str,
     values: Vec<Parameter>,
-    /// Wanted objects whose parameters the device has listed, or the reason why it has not.
+    /// Requested objects, each with the fault if the device failed to list its parameters.
     objects: BTreeMap<String, Option<Fault>>,
     tables: Vec<TableReport>,
 }
@@ -44,11 +45,11 @@ impl Findings {
         findings
     }
 
-    /// Keeps values. They count more than earlier ones of the same parameters.
+    /// Stores values, which override earlier values of the same parameters.
     pub(super) fn add(&mut self, parameters: &[Parameter]) {
         for parameter in parameters {
             if is_secret(&parameter.name) {
-                // It should be empty, but some devices tell it.
+                // Secrets should read as empty, but some devices reveal them.
                 self.values.push(Parameter { value: String::new(), ..parameter.clone() });
                 continue;
             }
@@ -69,12 +70,12 @@ impl Findings {
         self.values.extend(parameters.into_iter().filter(|parameter| !is_secret(&parameter.name)));
     }
 
-    /// Records that the device has listed the parameters of a wanted object, or why it has not.
+    /// Records that the device has listed the parameters of a requested object, or the fault if it failed to.
     pub(super) fn add_object(&mut self, object: &str, fault: Option<Fault>) {
         self.objects.insert(object.to_owned(), fault);
     }
 
-    /// Records the objects in a table. `path`: its full path; `names`: all names below it, and others.
+    /// Records the objects in a table. `path` is its full path, and `names` includes all names below it.
     pub(super) fn add_table(&mut self, path: &str, names: &[String]) {
         let below_root = path.strip_prefix(self.root).unwrap_or(path);
         let number = |name: &String| {
@@ -89,7 +90,7 @@ impl Findings {
         &self.tables
     }
 
-    /// Records that the values of these parameters were not asked for, so that their objects are not known completely.
+    /// Marks the objects of these parameters as incomplete, because the values were not read.
     pub(super) fn forget_objects_of(&mut self, parameters: &[String]) {
         for name in parameters {
             self.objects.remove(name.rfind('.').map_or("", |dot| &name[..=dot]));
@@ -105,7 +106,7 @@ impl Findings {
         }
     }
 
-    /// Returns new values as the device writes them, with their full names and types.
+    /// Converts new values to the device's format, with their full names and types.
     pub(super) fn to_parameters(&self, parameters: &[(String, String)]) -> Result<Vec<Parameter>, Fault> {
         let to_parameter = |(name, value): &(String, String)| {
             let name = self.full_name(name);
@@ -113,7 +114,7 @@ impl Findings {
                 let text = format!("{name}: the device has no such parameter");
                 return Err(Fault { code: UNKNOWN_NAME.to_owned(), text });
             };
-            // Some devices read only 0 and 1.
+            // Some devices accept only 0 and 1.
             let value = match (parameter.kind.as_str(), value.as_str(), parameter.value.as_str()) {
                 ("boolean", "true", "0" | "1") => "1",
                 ("boolean", "false", "0" | "1") => "0",
@@ -150,7 +151,7 @@ impl Findings {
         parameters.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
     }
 
-    /// Returns a wanted object; `None` if the device was not asked for all of it.
+    /// Returns a requested object; `None` if it was not read completely.
     pub(super) fn object(&self, path: &str) -> Option<ObjectReport> {
         let fault = self.objects.get(path)?.clone();
         Some(ObjectReport { parameters: self.parameters_of(path), fault })

@@ -1,7 +1,7 @@
-//! The order of the questions in a session.
+//! The order of the RPCs in a session.
 //!
-//! Applications wait for changes and commands, so those come first, before the questions what the device is: these can be hundreds.
-//! A restart comes last, because a device forgets what it is told after one.
+//! Applications wait for changes and commands, so those are sent before the description queries, of which there can be
+//! hundreds. A reboot comes last, because the device would lose any later request.
 
 use super::{Question, Selection, Session, SessionPlan, UNKNOWN_NAME};
 use crate::{
@@ -11,7 +11,8 @@ use crate::{
 use std::{collections::BTreeMap, mem};
 
 impl Session {
-    /// Ends commands whose end the Inform shows, and edits that change nothing. Returns the rest of the plan.
+    /// Completes the commands that the Inform shows as finished, and the changes that are empty. Returns the rest of
+    /// the plan.
     pub(super) fn settle_by_inform(&mut self, mut plan: SessionPlan) -> SessionPlan {
         for command in mem::take(&mut plan.commands) {
             if let Some(end) = command.end_by_inform(&self.events) {
@@ -34,7 +35,7 @@ impl Session {
         plan
     }
 
-    /// Turns the plan into questions in their order, when the device has nothing more to say.
+    /// Converts the plan into an ordered queue of RPCs, once the device has sent all its own requests.
     pub(super) fn enqueue(&mut self, plan: SessionPlan) {
         self.enqueue_overdue();
         let deleted_objects: Vec<String> =
@@ -73,12 +74,12 @@ impl Session {
         }
     }
 
-    /// Ends commands whose time is over, and cancels transfers that nobody wants any more.
+    /// Completes the commands that have timed out, and queues CancelTransfer for canceled transfers.
     fn enqueue_overdue(&mut self) {
         let software = self.software().to_owned();
         for command in mem::take(&mut self.sent_commands) {
             match command.end_by_timeout(&self.events, &software, self.now) {
-                // It may still be under way, over a slow connection.
+                // The transfer may still be running over a slow connection.
                 Some(end) if end.fault.is_some() && command.kind.transfers() => {
                     self.questions.push_back(Question::Transfers(command, end));
                 }
@@ -99,14 +100,14 @@ impl Session {
         self.restart = restarts.into_iter().next();
         self.is_busy =
             self.sent_commands.iter().any(|command| command.forbids_restart(&self.events, self.now));
-        // One transfer at a time, so that its end is known even if the device does not name it.
+        // Run one transfer at a time, so that a completion report without a key is unambiguous.
         let is_asked = self.questions.iter().any(|question| matches!(question, Question::Transfers(..)));
         let mut transfers = is_asked || self.sent_commands.iter().any(|command| command.kind.transfers());
         orders.retain(|command| !command.kind.transfers() || !mem::replace(&mut transfers, true));
         self.questions.extend(orders.into_iter().map(Question::Order));
     }
 
-    /// Returns questions for the values of these parameters, as far as the device has them.
+    /// Returns the RPCs that read those of these parameters that the device has.
     fn questions_for<'a>(&self, names: impl Iterator<Item = &'a String>) -> Vec<Question> {
         let mut below: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for name in names {

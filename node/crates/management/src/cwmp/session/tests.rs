@@ -67,14 +67,14 @@ fn sends(step: &Step) -> (String, Vec<String>) {
     }
 }
 
-/// A device that answers questions; it lists a path's names as in its data model.
+/// A mock device that responds to RPCs from its data model.
 struct Device {
     parameters: Vec<Parameter>,
-    /// Most names in a question that it answers.
+    /// Maximum number of names that the device accepts in one request.
     most: usize,
     /// Lists this name but does not know it.
     broken: &'static str,
-    /// Answers a name that it does not know with nothing instead of a fault.
+    /// Responds to an unknown name with an empty list instead of a fault.
     is_silent: bool,
     /// Lists everything below a path, not only the next level.
     lists_all: bool,
@@ -131,7 +131,7 @@ impl Device {
         })
     }
 
-    /// Plays the session to its end. Every command can be recorded.
+    /// Runs the session to its end. Recording a command always succeeds.
     fn play(&mut self, session: &mut Session) {
         let mut step = session.step(None);
         loop {
@@ -145,7 +145,7 @@ impl Device {
 }
 
 #[test]
-fn a_device_is_asked_only_for_names_that_it_has() {
+fn only_names_that_the_device_has_are_requested() {
     for root in ["Device.", "InternetGatewayDevice."] {
         let inform = inform(root, "1.0", &[]);
         let plan = SessionPlan { describe: true, ..SessionPlan::default() };
@@ -186,7 +186,7 @@ fn one_unknown_name_among_32_does_not_hide_the_others() {
 }
 
 #[test]
-fn a_device_that_takes_five_names_at_once_gets_no_more() {
+fn a_device_that_accepts_five_names_per_request_gets_no_more() {
     let known: Vec<Parameter> =
         (0..32).map(|n| parameter(&format!("Device.X.P{n}"), "v", "string")).collect();
     let parameters = (0..32).map(|n| pair(&format!("X.P{n}"), "w")).collect();
@@ -198,7 +198,7 @@ fn a_device_that_takes_five_names_at_once_gets_no_more() {
     let mut device = Device { most: 5, ..Device::new(known) };
     device.play(&mut session);
     assert_eq!(session.take_outcomes(), [Outcome::Changed(1, Ok(()))]);
-    // One that does not answer at all gets fewer in the next session.
+    // A device that does not respond at all gets fewer names in the next session.
     let mut session = begin_session(&[], plan);
     let names = device.answer(&session.step(None)).map(envelope);
     session.step(names.as_ref());
@@ -206,7 +206,7 @@ fn a_device_that_takes_five_names_at_once_gets_no_more() {
 }
 
 #[test]
-fn a_device_that_does_not_understand_a_question_gets_the_next_one() {
+fn a_device_that_does_not_understand_an_rpc_gets_the_next_one() {
     let plan = SessionPlan {
         describe: true,
         commands: vec![command("r", CommandKind::Reboot)],
@@ -223,7 +223,7 @@ fn a_device_that_does_not_understand_a_question_gets_the_next_one() {
         );
         assert_eq!(session.step(answer.as_ref()), Step::Record("r".to_owned()));
         assert_eq!(session.objects()[0].attributes[0].1, "ACME");
-        // An answer of nothing to a command is its fault.
+        // An empty response to a command counts as a fault.
         assert_eq!(sends(&session.recorded(true)), ("Reboot".to_owned(), vec!["r".to_owned()]));
         assert_eq!(session.step(None), Step::End);
         let outcomes = session.take_outcomes();
@@ -262,7 +262,7 @@ fn a_restart_comes_last_and_ends_the_session() {
 }
 
 #[test]
-fn a_restart_waits_for_a_transfer_that_has_only_begun() {
+fn a_restart_waits_for_a_transfer_that_has_just_started() {
     for (ago, events, is_sent) in [
         (1, [("6 CONNECTION REQUEST", "")], false),
         (1, [("1 BOOT", "")], true),
@@ -334,7 +334,7 @@ fn the_next_inform_shows_the_end_of_a_restart() {
 }
 
 #[test]
-fn the_end_of_a_transfer_is_known_with_a_key_without_one_and_without_a_message() {
+fn transfer_completion_is_detected_with_a_key_without_a_key_and_without_a_message() {
     let complete = |key: &str, fault: Option<&str>| {
         let fault = fault.map(|code| Fault { code: code.to_owned(), text: "no".to_owned() });
         let name = "TransferComplete".to_owned();
@@ -345,7 +345,7 @@ fn the_end_of_a_transfer_is_known_with_a_key_without_one_and_without_a_message()
     let plan =
         |ago| SessionPlan { commands: vec![sent("k", CommandKind::Download, ago)], ..SessionPlan::default() };
     for (key, fault) in [("k", None), ("", None), ("k", Some("9010"))] {
-        // The time is over, but the device announces the message.
+        // The command has timed out, but the device announces the message.
         let mut session = begin_session(&[("7 TRANSFER COMPLETE", "")], plan(10_000));
         assert_eq!(session.take_outcomes(), []);
         let answer = session.step(Some(&complete(key, fault)));
@@ -354,7 +354,7 @@ fn the_end_of_a_transfer_is_known_with_a_key_without_one_and_without_a_message()
         let [Outcome::Ended(ended)] = &outcomes[..] else { panic!("{outcomes:?}") };
         assert_eq!(ended.fault.as_ref().map(|fault| fault.code.as_str()), fault);
         assert_eq!(ended.results, [("completeTime", "2026-12-22T10:00:00Z".to_owned())]);
-        // It comes again if the device did not get the answer.
+        // The device repeats the message if it missed the response.
         session.step(Some(&complete(key, fault)));
         assert_eq!(session.take_outcomes(), []);
     }
@@ -375,14 +375,14 @@ fn the_end_of_a_transfer_is_known_with_a_key_without_one_and_without_a_message()
 }
 
 #[test]
-fn a_failed_transfer_lets_the_next_one_go() {
+fn a_failed_transfer_unblocks_the_next_one() {
     let commands = vec![sent("a", CommandKind::Download, 5), command("b", CommandKind::Upload)];
     let plan = SessionPlan { commands, describe: true, ..SessionPlan::default() };
     let mut session = begin_session(&[], plan);
-    assert_eq!(sends(&session.step(None)).0, "GetParameterNames", "a question passes it");
+    assert_eq!(sends(&session.step(None)).0, "GetParameterNames", "queries are not blocked");
     session.step(None);
     assert_eq!(session.step(None), Step::End, "its end is not known yet");
-    // After its end, which another session has stored, it is not among the commands any more.
+    // Once another session has stored its result, the transfer is no longer among the commands.
     let mut session = begin_session(
         &[],
         SessionPlan { commands: vec![command("b", CommandKind::Upload)], ..SessionPlan::default() },
@@ -445,7 +445,7 @@ fn a_wrong_argument_ends_a_command_before_it_is_sent() {
 }
 
 #[test]
-fn values_are_written_as_the_device_writes_them() {
+fn values_are_written_in_the_format_of_the_device() {
     let known = vec![
         parameter("Device.A", "1", "boolean"),
         parameter("Device.B", "false", "boolean"),
@@ -472,7 +472,7 @@ fn values_are_written_as_the_device_writes_them() {
 }
 
 #[test]
-fn every_request_of_a_device_gets_the_answer_of_its_name() {
+fn every_request_of_a_device_gets_a_response_named_after_it() {
     let mut session = begin_session(&[], SessionPlan::default());
     for name in ["AutonomousTransferComplete", "RequestDownload", "Kicked", "X_ACME_Hello", "GetRPCMethods"] {
         let step = session.step(Some(&envelope(Message::Other(name.to_owned()))));
@@ -481,7 +481,7 @@ fn every_request_of_a_device_gets_the_answer_of_its_name() {
 }
 
 #[test]
-fn a_device_in_a_loop_is_left() {
+fn the_session_of_a_looping_device_is_closed() {
     let mut session = begin_session(&[], SessionPlan::default());
     let again = envelope(Message::Other("Kicked".to_owned()));
     let steps = (0..1_000).take_while(|_| session.step(Some(&again)) != Step::End).count();
@@ -561,7 +561,7 @@ fn a_transfer_that_takes_long_is_waited_for() {
 }
 
 #[test]
-fn a_success_that_is_reported_late_is_one() {
+fn a_success_that_is_reported_late_still_counts() {
     let completed = |name: &str| {
         let completion = Completion { name: name.to_owned(), key: "k".to_owned(), ..Completion::default() };
         envelope(Message::Complete(completion))
@@ -586,7 +586,7 @@ fn a_success_that_is_reported_late_is_one() {
 }
 
 #[test]
-fn a_command_can_have_more_time() {
+fn a_command_can_have_a_longer_timeout() {
     for (minutes, ago, is_over) in [("60", 3_601, true), ("120", 3_601, false), ("120", 7_201, true)] {
         let mut command = sent("k", CommandKind::ChangeSoftware, ago);
         command.arguments.push(pair("minutes", minutes));
@@ -627,7 +627,7 @@ fn changes_and_commands_come_before_hundreds_of_objects() {
 }
 
 #[test]
-fn only_what_was_asked_for_is_known_completely() {
+fn only_requested_objects_count_as_complete() {
     let object = "Device.DeviceInfo.";
     let model = parameter("Device.DeviceInfo.ModelName", "M5", "string");
     let software = parameter("Device.DeviceInfo.SoftwareVersion", "1.0", "string");
@@ -651,7 +651,7 @@ fn only_what_was_asked_for_is_known_completely() {
 }
 
 #[test]
-fn an_object_that_cannot_be_shown_says_why() {
+fn an_object_that_cannot_be_read_has_a_fault() {
     let objects = ["Device.NAT.PortMapping.1.", "Device.NAT.PortMapping.[cpe-1]."].map(str::to_owned);
     let mut session = begin_session(&[], SessionPlan { objects: objects.to_vec(), ..SessionPlan::default() });
     assert_eq!(sends(&session.step(None)).1[0], objects[0]);
@@ -675,7 +675,7 @@ fn an_object_that_cannot_be_shown_says_why() {
 }
 
 #[test]
-fn a_device_that_lists_everything_is_asked_once() {
+fn a_device_that_lists_everything_is_queried_once() {
     let known = ["DeviceInfo.ModelName", "DeviceInfo.MemoryStatus.Total", "WiFi.Radio.1.Enable", "X.Y"];
     let known = known.map(|name| parameter(&format!("Device.{name}"), "1", "string"));
     let mut device = Device { lists_all: true, ..Device::new(known.to_vec()) };
@@ -691,7 +691,7 @@ fn a_device_that_lists_everything_is_asked_once() {
 }
 
 #[test]
-fn an_answer_that_is_too_long_is_asked_for_in_parts() {
+fn an_oversized_response_is_requested_again_in_parts() {
     let names = ["Device.X.Log", "Device.X.On"].map(str::to_owned);
     let objects = vec!["Device.X.".to_owned()];
     let mut session = begin_session(
@@ -709,7 +709,7 @@ fn an_answer_that_is_too_long_is_asked_for_in_parts() {
 }
 
 #[test]
-fn a_device_is_asked_to_tell_changes_of_parameters_that_it_has() {
+fn notification_is_enabled_only_for_parameters_that_the_device_has() {
     let address = "ManagementServer.UDPConnectionRequestAddress".to_owned();
     let plan = SessionPlan {
         parameters: vec![address.clone()],
@@ -728,7 +728,7 @@ fn a_device_is_asked_to_tell_changes_of_parameters_that_it_has() {
 }
 
 #[test]
-fn messages_are_as_the_schemas_want_them() {
+fn messages_conform_to_the_schemas() {
     let parameters = vec![pair("Config", "AQI="), pair("Odd", "x")];
     let change = Change { number: 1, parameters, deleted: None };
     let mut session = begin_session(&[], SessionPlan { changes: vec![change], ..SessionPlan::default() });
@@ -769,7 +769,7 @@ fn the_objects_in_a_table_are_known_once_it_is_listed() {
 }
 
 #[test]
-fn nobody_reads_a_password() {
+fn passwords_read_as_empty() {
     let known =
         ["ConnectionRequestPassword", "URL"].map(|name| parameter(&format!("Device.M.{name}"), "x", ""));
     let mut device = Device::new(known.to_vec());

@@ -1,4 +1,4 @@
-//! A device with a small tree. It computes its credentials by itself.
+//! A mock device with a small management tree. It computes its credentials independently of the server code.
 
 use super::{Reply, Scheme};
 use crate::dm::{element::Element, message::write, wbxml};
@@ -10,23 +10,23 @@ pub(super) const XML: &str = "application/vnd.syncml.dm+xml";
 
 pub(super) struct Device {
     pub(super) media_type: &'static str,
-    /// How it logs in, with its password and the server's nonce.
+    /// The device's authentication scheme, its password, and the server's nonce.
     pub(super) scheme: Option<Scheme>,
     pub(super) password: &'static str,
     pub(super) nonce: String,
-    /// How the server has to log in.
+    /// The scheme that the device requires of the server.
     pub(super) demand: Scheme,
     pub(super) is_served: bool,
-    /// Limits of a message and of a value.
+    /// Size limits for a message and for a value.
     pub(super) message_max: usize,
     pub(super) object_max: usize,
-    /// It ends the session instead of running commands.
+    /// True if the device aborts the session instead of running commands.
     pub(super) aborts: bool,
-    /// Result of an earlier command, which it tells at the beginning.
+    /// Result of an earlier command, reported at the start of the session.
     pub(super) result: Option<&'static str>,
     pub(super) tree: BTreeMap<String, String>,
     pub(super) executed: Vec<String>,
-    /// Parts of a value that are not yet sent, and those that came.
+    /// Chunks that are still to be sent, and the chunks received so far.
     pub(super) rest: Vec<Element>,
     pub(super) value: String,
     pub(super) message: u32,
@@ -61,7 +61,7 @@ fn md5(text: &str) -> String {
     BASE64_STANDARD.encode(Md5::digest(text))
 }
 
-/// Returns the hash that proves a password; `body` with a colon before it.
+/// Returns the digest of a password. A non-empty `body` must start with a colon.
 fn proof(user: &str, nonce: &str, body: &str) -> String {
     md5(&format!("{}:{nonce}{body}", md5(user)))
 }
@@ -83,7 +83,7 @@ fn scheme_name(scheme: Scheme) -> &'static str {
     }
 }
 
-/// Reads a message of the server.
+/// Parses a message from the server.
 pub(super) fn read(reply: &Reply) -> Element {
     if reply.media_type.ends_with("wbxml") {
         return wbxml::read(&reply.body).unwrap();
@@ -91,7 +91,7 @@ pub(super) fn read(reply: &Reply) -> Element {
     Element::read_xml(std::str::from_utf8(&reply.body).unwrap()).unwrap()
 }
 
-/// Returns the commands of a reply, those that are statuses with their code.
+/// Returns the command names in a reply, with the code of each status.
 pub(super) fn summary(reply: &Reply) -> String {
     let part = |part: &Element| match part.name.as_str() {
         "Status" => format!("{}={}", part.text("Cmd"), part.text("Data")),
@@ -118,7 +118,7 @@ impl Device {
         parts
     }
 
-    /// Returns true if it has given up.
+    /// Returns true if the device has given up.
     pub(super) fn is_done(&self) -> bool {
         self.logins > 2
     }
@@ -160,7 +160,7 @@ impl Device {
         (body, hmac)
     }
 
-    /// Returns true if the server proves its password.
+    /// Returns true if the server's credentials are valid.
     fn is_proved(&self, reply: &Reply, header: &Element) -> bool {
         let nonce = format!("nonce {}", self.message - 1);
         let user = "banyan:letmein";
@@ -200,7 +200,7 @@ impl Device {
         if matches!(login.text("Data").as_str(), "401" | "407") {
             let name = login.text("Chal/Meta/Type");
             self.scheme = [Scheme::Md5, Scheme::Hmac].into_iter().find(|scheme| scheme_name(*scheme) == name);
-            // The server has not been asked for credentials yet, so it has not failed either.
+            // The server has not been challenged yet, so it has not failed to authenticate either.
             return [vec![status(header, "407", Vec::new())], self.begin()].concat();
         }
         let is_checked = !self.is_served || self.demand == Scheme::Hmac;
@@ -225,7 +225,7 @@ impl Device {
             let code = if is_accepted { self.run(part, &header.text("MsgID")) } else { "401" };
             parts.push(status(part, code, Vec::new()));
         }
-        // A large value goes in messages of its own.
+        // A large value is sent in separate messages.
         parts.extend((!self.rest.is_empty()).then(|| self.rest.remove(0)));
         if self.rest.is_empty() && self.value.is_empty() {
             parts.push(Element::leaf("Final", ""));

@@ -7,7 +7,7 @@ use std::process::Command;
 
 const GOLDEN: [(&str, &[u8]); 2] = [
     ("application/vnd.syncml.dm+xml", include_bytes!("../golden/request.xml")),
-    // Made of the other by xml2wbxml.
+    // Generated from the XML file with xml2wbxml.
     ("application/vnd.syncml.dm+wbxml; charset=UTF-8", include_bytes!("../golden/request.wbxml")),
 ];
 
@@ -19,7 +19,7 @@ fn a_message_is_the_same_in_both_encodings() {
 }
 
 #[test]
-fn what_is_no_message_is_refused() {
+fn invalid_messages_are_rejected() {
     let read =
         |media_type, text: &str| Request::read(media_type, None, text.as_bytes()).map(|_| ()).unwrap_err();
     let xml = GOLDEN[0].0;
@@ -36,7 +36,7 @@ fn what_is_no_message_is_refused() {
 }
 
 #[test]
-fn a_damaged_message_does_no_harm() {
+fn a_damaged_message_does_not_panic() {
     let nonces = Nonces::new(b"key");
     let take = |media_type, octets: &[u8]| {
         let Ok(request) = Request::read(media_type, None, octets) else { return };
@@ -56,7 +56,7 @@ fn a_damaged_message_does_no_harm() {
     }
 }
 
-/// Runs a tool of libwbxml on a file and returns its output.
+/// Runs a libwbxml tool on a file and returns its output.
 fn convert(tool: &str, options: &[&str], input: &[u8]) -> Vec<u8> {
     let directory = std::env::temp_dir().join(format!("banyan-{tool}-{}", std::process::id()));
     std::fs::create_dir_all(&directory).unwrap();
@@ -80,7 +80,7 @@ fn libwbxml_reads_and_writes_the_same_messages() {
         let theirs = convert("xml2wbxml", &["-n", "-v", "1.2"], xml.as_bytes());
         assert_eq!(wbxml::read(&theirs).unwrap(), message);
         let text = String::from_utf8(convert("wbxml2xml", &["-m", "0"], &wbxml::write(&message))).unwrap();
-        // The document type that it adds is refused in a device's message.
+        // The tool adds a DOCTYPE, which the parser rejects.
         let root = text.find("<SyncML").unwrap();
         assert_eq!(Element::read_xml(&text[root..]).unwrap(), message);
     }
