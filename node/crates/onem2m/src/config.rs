@@ -1,17 +1,17 @@
-//! `[onem2m]`: the same tree for applications of oneM2M.
+//! The `[onem2m]` section, which exposes the resource tree to oneM2M applications.
 
 use banyan_edge_core::config::{ConfigError, SharedConfig};
 use banyan_model::onem2m::id::{self, CseNames, NAME_RULE, is_name};
 use documented::DocumentedFields;
 use serde::{Deserialize, Serialize};
 
-/// The tree as oneM2M has it, at `listen` and `listen_tls`. All edges need the same names, and clients keep them.
+/// The oneM2M API, served on `listen` and `listen_tls`. All edges must use the same names, and clients store them.
 #[derive(Clone, Debug, Deserialize, Serialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct OneM2m {
-    /// Answer requests of oneM2M, and send its notifications. Default false.
+    /// Serve oneM2M requests and send oneM2M notifications. Default false.
     pub enabled: bool,
-    /// The name of CSEBase, with which structured addresses begin. Default `cse-in`.
+    /// The name of CSEBase, which is the first segment of structured addresses. Default `cse-in`.
     pub name: String,
     /// The CSE-ID. Default `/id-in`.
     pub id: String,
@@ -21,10 +21,10 @@ pub struct OneM2m {
     /// Respond with 4103 instead of 4004 to an originator that has no permission at all on a resource, as the standard does.
     /// `open` implies it. Default false.
     pub reveal_resources: bool,
-    /// An authenticated application may register only with its own ID as `rn`, so that it cannot take another one's name.
-    /// Default false.
+    /// Allow an authenticated application to register only with its own ID as `rn`, so that it cannot take the name of
+    /// another application. Default false.
     pub own_names: bool,
-    /// Every originator may do everything, as scripts for servers without access control expect. For trials; needs `open`.
+    /// Disable access control, for scripts written for servers that have none. For evaluation only; requires `open`.
     /// Default false.
     pub without_rights: bool,
 }
@@ -64,7 +64,7 @@ impl OneM2m {
                 return Err(ConfigError::Setting { setting, why: NAME_RULE });
             }
             if name.contains('.') && id::path_of(&name).is_some() {
-                return Err(ConfigError::Setting { setting, why: "has the form of a resource-ID" });
+                return Err(ConfigError::Setting { setting, why: "must not have the form of a resource-ID" });
             }
         }
         if self.provider.as_ref().is_some_and(|provider| !is_name(provider.trim_start_matches('/'))) {
@@ -74,7 +74,7 @@ impl OneM2m {
         if self.without_rights && !config.open {
             return Err(ConfigError::Setting {
                 setting: "onem2m.without_rights",
-                why: "needs `open`: it is for trials",
+                why: "requires `open`, because it is for evaluation only",
             });
         }
         Ok(())

@@ -5,10 +5,10 @@ use banyan_metrics::{Page, counters};
 use std::fmt;
 
 counters! {
-    /// Requests of oneM2M, by result.
+    /// oneM2M requests, by result.
     pub(crate) struct OneM2mCounters {
         done = "done",
-        /// The originator is not proved, or lacks a right.
+        /// The originator is not authenticated or lacks a permission.
         denied = "denied",
         refused = "refused",
         failed = "failed",
@@ -16,7 +16,7 @@ counters! {
 }
 
 impl OneM2mCounters {
-    /// Counts an answer by its response status code.
+    /// Counts a response by its response status code.
     pub(crate) fn count(&self, code: u16) {
         let counter = match code {
             ..4000 => &self.done,
@@ -30,6 +30,6 @@ impl OneM2mCounters {
 
 impl ProtocolMetrics for OneM2mCounters {
     fn write(&self, page: &mut Page<'_>) -> fmt::Result {
-        page.counts("edge_onem2m_requests", "Requests of oneM2M, by result.", "result", self.all())
+        page.counts("edge_onem2m_requests", "oneM2M requests, by result.", "result", self.all())
     }
 }

@@ -1,6 +1,7 @@
-//! The resource tree as oneM2M has it, at the same port (docs/decisions/0077 and 0080).
+//! The oneM2M view of the resource tree, served on the same port as ETSI M2M (docs/decisions/0077 and 0080).
 //!
-//! A request becomes a [`Call`]. Most calls are one request to the cluster, whose answer `result` writes in the words of oneM2M.
+//! A request becomes a [`Call`]. Most calls make one request to the cluster, and `result` translates its response to
+//! oneM2M.
 
 mod address;
 mod answer;
@@ -42,24 +43,24 @@ use parameters::{Operation, Parameters};
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
-/// Limit of requests that wait for the answer of a notification's target at once.
+/// Maximum number of concurrent requests that wait for a response from a notification target.
 const CALLING_MAX: usize = 1_024;
 
-/// The tree in the words of oneM2M.
+/// The CSE, which presents the resource tree in oneM2M terms.
 struct Cse {
     names: CseNames,
     /// The name of the service provider, without its slashes.
     provider: String,
     scl: Scl,
-    /// Scheme and authority at which others reach it.
+    /// Scheme and authority at which clients reach this CSE.
     public_uri: String,
     forwarder: Forwarder,
     counters: Arc<OneM2mCounters>,
-    /// Client for the targets of notifications.
+    /// HTTP client for notification targets.
     contacts: Client,
     calling: Arc<Semaphore>,
     root_names: RootNames,
-    /// True if originators have to prove who they are.
+    /// True if originators must authenticate.
     demands_proof: bool,
     /// True if an originator without any permission on a resource must not learn that it exists.
     hides_resources: bool,
@@ -69,7 +70,7 @@ struct Cse {
     is_without_rights: bool,
 }
 
-/// One request.
+/// A oneM2M request that is being processed.
 struct Call {
     cse: Arc<Cse>,
     parameters: Parameters,
@@ -97,7 +98,8 @@ impl Cse {
         }
     }
 
-    /// Returns true for a request of oneM2M: by its headers, or by an address that ETSI M2M does not have.
+    /// Returns true for a oneM2M request, which is recognized by its headers or by an address that ETSI M2M does not
+    /// have.
     fn is_meant<B>(&self, request: &Request<B>) -> bool {
         let path = request.uri().path();
         let is_below_scl_base =
@@ -110,7 +112,7 @@ impl Cse {
                 || ["~", "_", "-", self.names.name.as_str()].contains(&first))
     }
 
-    /// Answers a request, within the limits of the binding for ETSI M2M.
+    /// Handles a request, subject to the same limits as the ETSI M2M binding.
     async fn respond(
         self: &Arc<Cse>,
         binding: &EdgeBinding,
@@ -134,7 +136,7 @@ impl Cse {
         let mut parameters = Parameters::new(Head::read(parts, &self.names)?)?;
         let address = self.address(&parameters.head.to)?;
         if address.is_cse_base() && parameters.is_plain_retrieve() {
-            // Everybody may read it: clients look there first.
+            // CSEBase is readable by everyone, because clients retrieve it first.
             return Ok(Answer::ok(
                 parameters.selected("m2m:cb".to_owned(), self.attributes(parameters.is_old)),
             ));
@@ -145,7 +147,7 @@ impl Cse {
             .count_entity(parts, peer, &originator.entity)
             .map_err(|refusal| Answer::over_rate(*refusal))?;
         self.check_feature()?;
-        // The body counts towards the limit of all bodies until the answer is there.
+        // The body counts toward the limit on all request bodies until the response is ready.
         let body = match parameters.head.operation {
             Operation::Retrieve | Operation::Delete => None,
             _ => Some(binding.read_body(parts, body).await.map_err(|refusal| Answer::from(*refusal))?),
@@ -154,13 +156,13 @@ impl Cse {
         Call { cse: Arc::clone(self), parameters, originator, body: bytes }.answer(address).await
     }
 
-    /// Refuses requests while a node may not know oneM2M: it would take them for those of ETSI M2M.
+    /// Rejects requests until every node supports oneM2M, because an older node would treat them as ETSI M2M requests.
     fn check_feature(&self) -> Result<(), Answer> {
         let map = self.forwarder.client.map();
         if map.borrow().as_ref().is_some_and(|map| Feature::OneM2m.is_in(&map.features)) {
             return Ok(());
         }
-        Err(Answer::busy("oneM2M begins when the upgrade of the cluster is finished (docs/upgrade.md)"))
+        Err(Answer::busy("oneM2M is unavailable until the cluster upgrade is finished (docs/upgrade.md)"))
     }
 
     fn address(&self, text: &str) -> Result<Address, Answer> {
@@ -185,7 +187,7 @@ impl Call {
             Operation::Retrieve => self.retrieve(&address).await,
             Operation::Create => self.create(address).await,
             Operation::Update | Operation::Delete if address.is_cse_base() => {
-                Err(Answer::refusal(Code::NOT_ALLOWED, "CSEBase is neither changed nor deleted"))
+                Err(Answer::refusal(Code::NOT_ALLOWED, "CSEBase cannot be updated or deleted"))
             }
             Operation::Update => self.update(address).await,
             Operation::Delete => self.delete(&address).await,

@@ -1,4 +1,4 @@
-//! Addresses of oneM2M in all their forms (docs/standard/onem2m/requests.md 2).
+//! Parses all forms of oneM2M addresses (docs/standard/onem2m/requests.md 2).
 
 use super::answer::{Answer, Code};
 use banyan_model::{
@@ -6,13 +6,13 @@ use banyan_model::{
     onem2m::id::{self, CseNames},
 };
 
-/// Begins the resource-ID of a non-blocking request.
+/// Prefix of the resource-ID of a non-blocking request.
 pub(super) const REQUEST: &str = "req-";
 
-/// An address at this CSE: a resource, and names below it.
+/// An address at this CSE: a starting resource and the names below it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Address {
-    /// CSEBase, or the resource of a resource-ID.
+    /// CSEBase, or the resource that a resource-ID identifies.
     pub(super) start: Path,
     pub(super) names: Vec<String>,
     /// The correlationID, if this is the address of a non-blocking request.
@@ -25,17 +25,17 @@ impl Address {
         let within = id::without_provider(provider, text);
         if within.starts_with("//") {
             return Err(unknown(format!(
-                "{text} is not at a CSE of this provider, //{provider} (setting onem2m.provider), and requests are not forwarded"
+                "{text} does not belong to this provider, //{provider} (setting onem2m.provider), and requests are not forwarded"
             )));
         }
         let path = Path::parse(within.trim_matches('/'))
             .ok_or_else(|| Answer::wrong("the address is malformed or too long"))?;
         let segments = match path.segments() {
             [cse, rest @ ..] if *cse == names.id => rest,
-            // An AE-ID with an S is unique at the provider.
+            // An AE-ID that starts with S is unique within the provider.
             [first, ..] if within.starts_with('/') && *first != names.name && !first.starts_with('S') => {
                 return Err(unknown(format!(
-                    "/{first} is another CSE, and requests are not forwarded; this one is /{}",
+                    "/{first} is another CSE, and requests are not forwarded; this CSE is /{}",
                     names.id
                 )));
             }
@@ -48,7 +48,7 @@ impl Address {
                 return Ok(Address { request: Some(id.to_owned()), ..Address::default() });
             }
             _ => id::path_of(first).filter(|path| path.root_collection().is_none()).ok_or_else(|| {
-                unknown(format!("{first} is no resource-ID, and CSEBase is called {}", names.name))
+                unknown(format!("{first} is neither a valid resource-ID nor the CSEBase name, {}", names.name))
             })?,
         };
         Ok(Address { start, names: below.to_vec(), request: None })
@@ -58,12 +58,12 @@ impl Address {
         *self == Address::default()
     }
 
-    /// Returns the name below CSEBase, if the address begins with that.
+    /// Returns the root name, if the address starts with the name of a child of CSEBase.
     pub(super) fn root_name(&self) -> Option<&String> {
         self.names.first().filter(|_| self.start.segments().is_empty())
     }
 
-    /// Returns the address of the channel, if this is one's `pcu`.
+    /// Returns the address of the polling channel, if this address is a channel's `pcu`.
     pub(super) fn polling_channel(&self) -> Option<Address> {
         let (_, names) = self.names.split_last().filter(|(last, _)| *last == "pcu")?;
         Some(Address { start: self.start.clone(), names: names.to_vec(), request: None })
@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_resource_has_all_forms_of_address() {
+    fn all_address_forms_resolve_to_the_same_resource() {
         let names = CseNames { name: "cse-in".to_owned(), id: "id-in".to_owned() };
         let of = |text: &str| Address::parse(&names, "sp", text).map_err(|refusal| refusal.code.number);
         for base in ["cse-in", "id-in", "-", "/id-in", "/id-in/cse-in", "/id-in/id-in", "//SP/id-in/-", ""] {

@@ -1,4 +1,4 @@
-//! Answers with the response status codes of oneM2M, and their form in HTTP.
+//! Responses with oneM2M response status codes, and their HTTP encoding.
 
 use super::head::{RELEASE, REQUEST_ID};
 use banyan_codec::onem2m::verbatim;
@@ -12,7 +12,7 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, StatusCode as HttpStatus, header};
 use serde_json::{Value as Json, json};
 
-/// Names in refusals of the cluster that no table gives a short name.
+/// Short names for attributes that appear in the cluster's errors but not in the type tables.
 const SHORT_NAMES: [(&str, &str); 7] = [
     ("id", "rn"),
     ("appId", "aei"),
@@ -23,7 +23,7 @@ const SHORT_NAMES: [(&str, &str); 7] = [
     ("groupRequestIdentifier", "X-M2M-GID"),
 ];
 
-/// A response status code, and the status of HTTP that goes with it.
+/// A response status code and the corresponding HTTP status.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Code {
     pub(super) number: u16,
@@ -60,7 +60,7 @@ impl Code {
     pub(super) const NOT_ACCEPTABLE: Code = Code::new(5207, HttpStatus::NOT_ACCEPTABLE);
     pub(super) const MEMBERS_SILENT: Code = Code::new(5209, HttpStatus::INTERNAL_SERVER_ERROR);
     pub(super) const TOO_MANY_MEMBERS: Code = Code::new(6010, HttpStatus::BAD_REQUEST);
-    /// oneM2M has no codes for these three. Balancers and libraries act on those of HTTP.
+    /// oneM2M has no codes for these three conditions. Load balancers and libraries act on the HTTP status.
     const BUSY: Code = Code::new(5000, HttpStatus::SERVICE_UNAVAILABLE);
     const OVER_RATE: Code = Code::new(5000, HttpStatus::TOO_MANY_REQUESTS);
     const TOO_LARGE: Code = Code::new(4000, HttpStatus::PAYLOAD_TOO_LARGE);
@@ -74,7 +74,7 @@ impl Code {
     }
 }
 
-/// An answer. It is the error of most functions here, so what only some answers have is boxed.
+/// A oneM2M response. Most functions here use it as their error type, so the optional fields are boxed.
 #[derive(Debug)]
 pub(super) struct Answer {
     pub(super) code: Code,
@@ -84,9 +84,9 @@ pub(super) struct Answer {
 
 #[derive(Debug, Default)]
 struct Details {
-    /// The resource that it shows, or that was created.
+    /// The resource that the response contains, or that was created.
     resource: Option<Path>,
-    /// The offset at which a partial content goes on.
+    /// The offset at which partial content continues.
     next_offset: Option<usize>,
     retry_after_ms: Option<u32>,
     on_sent: Option<SentCallback>,
@@ -105,12 +105,12 @@ impl Answer {
         Answer::new(code, json!({ "m2m:dbg": why.into() }))
     }
 
-    /// Returns the refusal of a malformed request.
+    /// Returns the error response for a malformed request.
     pub(super) fn wrong(why: impl Into<String>) -> Answer {
         Answer::refusal(Code::BAD_REQUEST, why)
     }
 
-    /// Returns the refusal of a request that may succeed in a moment.
+    /// Returns the error response for a request that may succeed if it is retried shortly.
     pub(super) fn busy(why: &str) -> Answer {
         Answer::refusal(Code::BUSY, why).with(|details| details.retry_after_ms = Some(1_000))
     }
@@ -139,7 +139,7 @@ impl Answer {
         self.details.as_ref()?.resource.as_ref()
     }
 
-    /// Returns the sentence of a refusal.
+    /// Returns the message of an error response.
     pub(super) fn reason(&self) -> &str {
         self.content["m2m:dbg"].as_str().unwrap_or_default()
     }
@@ -149,7 +149,7 @@ impl Answer {
         self
     }
 
-    /// Returns the response to a request with these headers.
+    /// Builds the HTTP response to a request with the given headers.
     pub(super) fn into_response(self, request: &HeaderMap) -> Response {
         let Answer { code, content, details } = self;
         let Details { resource, next_offset, retry_after_ms, on_sent } =
@@ -200,7 +200,7 @@ impl From<Refusal> for Answer {
     }
 }
 
-/// A refusal of the cluster, whatever the request was.
+/// Converts an error from the cluster, independently of the request.
 impl From<ResponsePrimitive> for Answer {
     fn from(ResponsePrimitive { status, info, retry_after_ms, .. }: ResponsePrimitive) -> Answer {
         let (attribute, why) = info.split_once(": ").unwrap_or(("", &info));
@@ -233,7 +233,7 @@ impl From<ResponsePrimitive> for Answer {
     }
 }
 
-/// Returns the name that oneM2M has for a stored attribute.
+/// Returns the oneM2M short name of a stored attribute.
 fn short_name(stored: &str) -> Option<&'static str> {
     let attributes =
         TYPES.iter().flat_map(|of| of.attributes).map(|attribute| (attribute.stored, attribute.name));

@@ -1,4 +1,4 @@
-//! Adds oneM2M to an edge. It has no port of its own.
+//! Adds the oneM2M API to an edge. The API has no port of its own.
 
 use super::{Cse, notify::Notifier};
 use crate::{config::OneM2m, metrics::OneM2mCounters};
@@ -15,7 +15,7 @@ use http::{HeaderName, HeaderValue, Request};
 use std::sync::Arc;
 use tokio::task::JoinSet;
 
-/// The API of `[onem2m]`.
+/// The oneM2M API, configured by `[onem2m]`.
 pub struct OneM2mApi {
     settings: OneM2m,
     counters: Arc<OneM2mCounters>,

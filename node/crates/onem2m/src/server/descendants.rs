@@ -1,4 +1,4 @@
-//! A resource with what is below it (docs/standard/onem2m/requests.md 5): a search, then a read of each match.
+//! Retrieves a resource with its descendants (docs/standard/onem2m/requests.md 5): a search, then a read of each match.
 
 use super::{
     Call,
@@ -16,15 +16,15 @@ use futures_util::{StreamExt, stream};
 use serde_json::{Map, Value as Json, json};
 use std::collections::HashMap;
 
-/// Maximum number of descendants in one answer.
+/// Maximum number of descendants in one response.
 const DESCENDANTS_MAX: usize = 1_000;
-/// Octets of contents after which an answer takes no further descendant.
+/// Total content size in bytes above which no more descendants are added to a response.
 const CONTENT_BYTES_MAX: usize = 8 << 20;
-/// Number of the newest instances of a container that an old client gets. It asks for no further page, and takes the last
-/// instance for the newest.
+/// Number of a container's newest instances that a legacy client receives. Such a client requests no further page, and
+/// assumes that the last instance is the newest.
 const OLD_INSTANCES: usize = 900;
 
-/// A resource in an answer.
+/// A resource in a response.
 struct Descendant {
     path: Path,
     name: String,
@@ -74,7 +74,7 @@ impl Call {
         if address.names.iter().any(|name| name == "fopt") || is_fan_out_point(&address.start) {
             return Err(Answer::refusal(
                 Code::NOT_IMPLEMENTED,
-                "rcn: through fopt there are 1, 6 and discovery",
+                "rcn: only 1, 6 and discovery are supported through fopt",
             ));
         }
         let view = self.view(self.read(address).await)?;
@@ -97,9 +97,9 @@ impl Call {
     }
 }
 
-/// Puts each descendant into the nearest one above it, and the others into `own`.
+/// Nests each descendant in its nearest ancestor among `descendants`, or in `own` if it has none.
 fn nested(mut own: Map<String, Json>, mut descendants: Vec<Descendant>) -> Map<String, Json> {
-    // The deepest first, so that each is complete when it is moved. Siblings keep their order.
+    // Process the deepest first, so that each descendant is complete when it is moved. Siblings keep their order.
     descendants.sort_by_key(|descendant| std::cmp::Reverse(descendant.path.segments().len()));
     let paths: Vec<Path> = descendants.iter().map(|descendant| descendant.path.clone()).collect();
     let mut open: HashMap<Path, Descendant> =
@@ -115,7 +115,7 @@ fn nested(mut own: Map<String, Json>, mut descendants: Vec<Descendant>) -> Map<S
     own
 }
 
-/// Returns the flat lists that the scripts of an older server read.
+/// Returns the flat lists that scripts written for an older server expect.
 fn newest_first(descendants: Vec<Descendant>) -> Json {
     let mut lists = Map::new();
     for Descendant { name, attributes, .. } in descendants.into_iter().rev() {

@@ -13,28 +13,28 @@ use std::time::Duration;
 pub(super) const ORIGINATOR: HeaderName = HeaderName::from_static("x-m2m-origin");
 pub(super) const REQUEST_ID: HeaderName = HeaderName::from_static("x-m2m-ri");
 pub(super) const RELEASE: HeaderName = HeaderName::from_static("x-m2m-rvi");
-/// Follows the CSE-ID in the request identifier of a notification.
+/// Marker that follows the CSE-ID in the request identifier of a notification.
 const NOTIFICATION: &str = ".notify.";
 
 /// The parameters of a request as they were sent. A non-blocking request stores them, so no field may be renamed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Head {
     pub(super) operation: Operation,
-    /// The target, as an address of oneM2M.
+    /// The target, as a oneM2M address.
     pub(super) to: String,
     pub(super) query: String,
-    /// The origin; once the originator is known, its id, so that no password is kept.
+    /// The origin. Replaced by the originator's id once that is known, so that no password is stored.
     pub(super) from: String,
     pub(super) request_id: Option<String>,
     pub(super) release: Option<String>,
     /// The number of the type to create.
     pub(super) number: Option<u32>,
-    /// The name of what is created, for old clients.
+    /// The name of the resource to create, sent by legacy clients.
     pub(super) name: Option<String>,
     pub(super) group_request: Option<String>,
-    /// Those who get the result of a non-blocking request.
+    /// The notification targets for the result of a non-blocking request.
     pub(super) result_targets: Vec<String>,
-    /// The time that the request may wait.
+    /// The time until the request expires.
     #[serde(skip)]
     pub(super) time_left: Option<Duration>,
 }
@@ -44,16 +44,16 @@ impl Head {
         let headers = &parts.headers;
         let owned = |name| Ok::<_, Answer>(text(headers, name)?.map(str::to_owned));
         if text(headers, "accept")?.is_some_and(|accept| !accept.contains("json") && !accept.contains('*')) {
-            return Err(Answer::refusal(Code::NOT_ACCEPTABLE, "Accept: this server writes JSON only"));
+            return Err(Answer::refusal(Code::NOT_ACCEPTABLE, "Accept: only JSON responses are supported"));
         }
         if headers.contains_key("x-m2m-oet") {
             return Err(Answer::refusal(
                 Code::NOT_IMPLEMENTED,
-                "X-M2M-OET: requests are carried out at once",
+                "X-M2M-OET: delayed execution is not supported",
             ));
         }
         if headers.get_all(header::VIA).iter().any(|via| via.as_bytes() == self::via(names).as_bytes()) {
-            return Err(Answer::wrong("Via: a notification of this CSE has come back to it"));
+            return Err(Answer::wrong("Via: notification loop detected: this CSE received its own notification"));
         }
         let number = match parts.method {
             Method::POST | Method::PUT => type_number(text(headers, "content-type")?.unwrap_or_default())?,
@@ -65,14 +65,14 @@ impl Head {
             Method::POST => Operation::Notify,
             Method::PUT => Operation::Update,
             Method::DELETE => Operation::Delete,
-            _ => return Err(Answer::refusal(Code::NOT_ALLOWED, "oneM2M has GET, POST, PUT and DELETE")),
+            _ => return Err(Answer::refusal(Code::NOT_ALLOWED, "unsupported method; use GET, POST, PUT or DELETE")),
         };
         let request_id = owned("x-m2m-ri")?;
         // CoAP has no Via.
         if operation == Operation::Notify
             && request_id.as_deref().is_some_and(|id| is_notification_id(id, names))
         {
-            return Err(Answer::wrong("X-M2M-RI: a notification of this CSE has come back to it"));
+            return Err(Answer::wrong("X-M2M-RI: notification loop detected: this CSE received its own notification"));
         }
         let targets = text(headers, "x-m2m-rtu")?.into_iter().flat_map(|targets| targets.split('&'));
         Ok(Head {
@@ -112,11 +112,11 @@ fn text<'a>(headers: &'a HeaderMap, name: &'static str) -> Result<Option<&'a str
     if name != "accept" && values.any(|other| other != value) {
         return Err(Answer::wrong(format!("{name}: sent more than once")));
     }
-    let value = value.to_str().map_err(|_| Answer::wrong(format!("{name}: has characters beyond ASCII")))?;
+    let value = value.to_str().map_err(|_| Answer::wrong(format!("{name}: contains non-ASCII characters")))?;
     Ok(Some(value.trim()).filter(|value| !value.is_empty()))
 }
 
-/// Returns the address that a path stands for.
+/// Converts a URL path to a oneM2M address.
 fn address(path: &str) -> String {
     let path = path.trim_start_matches('/');
     match (path.strip_prefix("~/"), path.strip_prefix("_/")) {
@@ -131,24 +131,24 @@ fn type_number(content_type: &str) -> Result<Option<u32>, Answer> {
     if content_type.contains("xml") || content_type.contains("cbor") {
         return Err(Answer::refusal(
             Code::UNSUPPORTED_MEDIA_TYPE,
-            "Content-Type: this server reads JSON only",
+            "Content-Type: only JSON bodies are supported",
         ));
     }
     let mut parameters = content_type.split(';').skip(1).filter_map(|parameter| parameter.split_once('='));
     let number = parameters
         .find(|(name, _)| name.trim().eq_ignore_ascii_case("ty"))
         .map(|(_, number)| number.trim().parse());
-    number.transpose().map_err(|_| Answer::wrong("Content-Type: ty is no number of a type"))
+    number.transpose().map_err(|_| Answer::wrong("Content-Type: ty is not a valid resource type number"))
 }
 
-/// Reads a time, or milliseconds from now.
+/// Parses an expiration, given as a timestamp or as milliseconds from now, into the remaining time.
 fn time_left(expiry: &str) -> Result<Duration, Answer> {
     let millis = expiry.parse().ok().or_else(|| Some(parse_time(expiry)?.0.saturating_sub(clock::now_ms())));
     let millis: i64 = millis.ok_or_else(|| {
-        Answer::wrong("X-M2M-RET: is neither milliseconds nor a time such as 20261223T130122")
+        Answer::wrong("X-M2M-RET: expected milliseconds or a time such as 20261223T130122")
     })?;
     let millis = u64::try_from(millis).ok().filter(|millis| *millis > 0);
     millis
         .map(Duration::from_millis)
-        .ok_or_else(|| Answer::refusal(Code::TIMEOUT, "X-M2M-RET: this time is over; it is UTC"))
+        .ok_or_else(|| Answer::refusal(Code::TIMEOUT, "X-M2M-RET: the request has already expired; times are in UTC"))
 }

@@ -1,5 +1,5 @@
-//! Non-blocking requests (docs/standard/onem2m/procedures.md 7). They are the asynchronous requests of ETSI M2M
-//! (docs/decisions/0017), with a note from which any edge can write their result.
+//! Non-blocking requests (docs/standard/onem2m/procedures.md 7). These are ETSI M2M asynchronous requests
+//! (docs/decisions/0017), stored with a note from which any edge can build the result.
 
 use super::{
     Call, Cse,
@@ -25,7 +25,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
 
-/// Maximum number of targets of a result.
+/// Maximum number of notification targets for one result.
 const TARGETS_MAX: usize = 8;
 /// Values of `rs`.
 const COMPLETED: u8 = 1;
@@ -37,23 +37,23 @@ const PENDING: u8 = 3;
 struct Note {
     head: Head,
     entity: String,
-    /// URLs and applications that get the result.
+    /// URLs and applications that receive the result.
     targets: Vec<String>,
 }
 
 impl Call {
-    /// Refuses to defer a request that is more than one request to the cluster.
+    /// Rejects a non-blocking request. Called for operations that take more than one request to the cluster.
     pub(super) fn refuse_non_blocking(&self) -> Result<(), Answer> {
         if self.parameters.response_type == ResponseType::Blocking {
             return Ok(());
         }
         Err(Answer::refusal(
             Code::NOT_IMPLEMENTED,
-            "rt: a NOTIFY, rcn 4, 5 and 8, and a DELETE with content are blocking",
+            "rt: non-blocking requests are not supported for NOTIFY, for rcn 4, 5 and 8, or for DELETE with content",
         ))
     }
 
-    /// Has the cluster store a request, and carry it out afterwards.
+    /// Submits a request for the cluster to store and execute later.
     pub(super) async fn defer(
         &self,
         address: &Address,
@@ -71,7 +71,7 @@ impl Call {
                 .into();
         }
         let response = self.cse.send(address, request).await;
-        // A repetition of the request within the cluster may find its result already.
+        // A retry within the cluster may find that the result already exists.
         if !matches!(response.status, StatusCode::Accepted | StatusCode::Ok | StatusCode::Created) {
             return Err(self.refusal(response));
         }
@@ -79,12 +79,12 @@ impl Call {
         Ok(Answer::new(code, json!({ "m2m:uri": format!("{REQUEST}{id}") })))
     }
 
-    /// Returns the request resource with a correlationID. Only its originator finds it.
+    /// Returns the request resource with a correlationID. Only the request's originator can retrieve it.
     pub(super) async fn state_of_request(&self, id: &str) -> Result<Answer, Answer> {
         if self.parameters.head.operation != Operation::Retrieve {
             return Err(Answer::refusal(
                 Code::NOT_ALLOWED,
-                "a request is only read; it goes when its time is over",
+                "a request resource is read-only, and is deleted when it expires",
             ));
         }
         let correlation = Some(Correlation { id: id.to_owned(), contact: None });
@@ -128,7 +128,7 @@ impl Call {
         } else {
             Err(Answer::refusal(
                 Code::NOT_IMPLEMENTED,
-                "X-M2M-RTU: notifications are JSON over HTTP or coap://",
+                "X-M2M-RTU: notifications are only sent as JSON over HTTP or coap://",
             ))
         }
     }
@@ -140,7 +140,8 @@ impl Call {
 }
 
 impl Cse {
-    /// Sends the result of a request to all of its targets; it counts as delivered when all have taken it.
+    /// Sends the result of a request to all of its targets. The result counts as delivered once all of them have
+    /// accepted it.
     pub(super) async fn send_result(
         self: &Arc<Cse>,
         result: &OneM2mResult,
@@ -157,10 +158,10 @@ impl Cse {
         deliveries
             .into_iter()
             .min_by_key(|delivery| delivery.label == "confirmed")
-            .ok_or_else(|| "it has no target".to_owned())
+            .ok_or_else(|| "the result has no notification target".to_owned())
     }
 
-    /// Returns the request that a note tells of, and the targets of its result.
+    /// Restores the request from its stored note, and returns it with the targets for its result.
     fn noted(self: &Arc<Cse>, note: &[u8]) -> Result<(Call, Vec<String>), String> {
         let Note { head, entity, targets } =
             serde_json::from_slice(note).map_err(|error| error.to_string())?;

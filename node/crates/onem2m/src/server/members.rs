@@ -21,15 +21,16 @@ use banyan_model::{
 use futures_util::{StreamExt, TryStreamExt, stream};
 use std::collections::HashSet;
 
-/// Number of members that are looked up at once.
+/// Number of members that are looked up concurrently.
 const LOOKUPS_AT_ONCE: usize = 32;
-/// Values of `mt` that are no numbers of types.
+/// Values of `mt` that are not resource type numbers.
 const MIXED: i64 = 0;
 const OLDEST: i64 = 20_001;
 const LATEST: i64 = 20_002;
 
 impl Call {
-    /// Looks the members up, removes doubles, and applies the group's strategy to those of another type.
+    /// Resolves the members, removes duplicates, and applies the group's consistency strategy to members of the wrong
+    /// type.
     pub(super) async fn resolve_members(
         &self,
         address: &Address,
@@ -42,7 +43,7 @@ impl Call {
         if stored.as_ref().is_some_and(|stored| is_fan_out_point(&stored.path)) {
             return Err(Answer::refusal(
                 Code::NOT_IMPLEMENTED,
-                "mid: is changed at the group itself, not through fopt",
+                "mid: cannot be updated through fopt; update the group itself",
             ));
         }
         let terms = stored.as_ref().map_or(&*group, |stored| &stored.view);
@@ -59,7 +60,7 @@ impl Call {
                 Some("ABANDON_GROUP") => {
                     return Err(Answer::refusal(
                         Code::MEMBER_TYPE_INCONSISTENT,
-                        format!("mid: {id} is not of the type {wanted} in mt"),
+                        format!("mid: {id} is not of type {wanted}, which mt requires"),
                     ));
                 }
                 Some("MODIFY_TYPE") => is_mixed = true,
@@ -86,7 +87,7 @@ fn member_type(group: &Representation) -> i64 {
     group.long("mt").or(shared.map(|(_, number)| *number)).unwrap_or(MIXED)
 }
 
-/// The fan-out point of another group stands for that one's members.
+/// Returns true if a member has the wanted type. Another group's fan-out point has the type of that group's members.
 fn is_of_type(member: &Location, wanted: i64) -> bool {
     let own = Type::of(&member.view).map(|of| of.number);
     match (wanted, member.path.name()) {

@@ -1,5 +1,5 @@
-//! The way from an address to the cluster. A name below CSEBase is looked up once; the leader of the resource checks it with
-//! every request, so an entry that is out of date costs a second look-up and is never wrong.
+//! Resolves addresses and sends requests to the cluster. A root name is looked up once and cached. The resource's
+//! leader checks the name on every request, so a stale entry costs a second lookup but never gives a wrong result.
 
 use super::{
     Call, Cse,
@@ -18,7 +18,7 @@ use std::collections::HashMap;
 /// Number of names in each of the two generations, about 30 MiB.
 const NAMES_MAX: usize = 100_000;
 
-/// The resources that names below CSEBase have led to lately.
+/// Cache of recently used root names and their resources.
 #[derive(Default)]
 pub(super) struct RootNames(Mutex<[HashMap<String, Path>; 2]>);
 
@@ -50,11 +50,11 @@ impl RootNames {
     }
 }
 
-/// The place of a resource.
+/// A resolved address.
 pub(super) struct Location {
-    /// The end of the address: the resource, or a virtual child of it.
+    /// The path that the address resolves to: the resource, or one of its virtual children.
     pub(super) path: Path,
-    /// The type of the resource and the names on the way to it.
+    /// The type of the resource and the names along its path.
     pub(super) view: Representation,
 }
 
@@ -65,7 +65,7 @@ impl Cse {
             return self.forwarder.handle(aimed(request, address.start.clone(), None, &address.names)).await;
         };
         let below = &address.names[1..];
-        // The answer to a non-blocking request comes too late for a second try.
+        // The response to a non-blocking request arrives too late for a retry, so such a request bypasses the cache.
         if let Some(root) = self.root_names.get(name).filter(|_| request.correlation.is_none()) {
             let response = self.forwarder.handle(aimed(request.clone(), root, Some(name), below)).await;
             if response.info != UNKNOWN_NAME {
@@ -75,7 +75,8 @@ impl Cse {
         }
         match self.look_up(name).await {
             Ok(root) => self.forwarder.handle(aimed(request, root, Some(name), below)).await,
-            // Rejecting this one immediately would reveal which names exist. Its stored result is that the name is unknown.
+            // Rejecting a non-blocking request immediately would reveal which names exist. Its stored result reports
+            // that the name is unknown.
             Err(refusal)
                 if refusal.status == StatusCode::NotFound
                     && self.hides_resources
@@ -87,7 +88,7 @@ impl Cse {
         }
     }
 
-    /// Returns the child of CSEBase that has a name.
+    /// Returns the path of the child of CSEBase with the given name.
     pub(super) async fn look_up(&self, name: &str) -> Result<Path, Box<ResponsePrimitive>> {
         let response =
             self.forwarder.handle(aimed(self.question(Purpose::Name), claim::place(name), None, &[])).await;
@@ -97,13 +98,13 @@ impl Cse {
                 Ok(root)
             }
             (StatusCode::NotFound, _) => {
-                Err(Box::new(Refusal::new(StatusCode::NotFound, format!("there is no {name}")).into()))
+                Err(Box::new(Refusal::new(StatusCode::NotFound, format!("no resource named {name}")).into()))
             }
             _ => Err(Box::new(response)),
         }
     }
 
-    /// Returns a RETRIEVE by this CSE itself.
+    /// Returns a RETRIEVE whose requestingEntity is this CSE.
     pub(super) fn question(&self, purpose: Purpose) -> RequestPrimitive {
         let question =
             RequestPrimitive::new(Method::Retrieve, Path::scl_base(), Entity(self.scl.base.clone()));
@@ -112,7 +113,7 @@ impl Cse {
 }
 
 impl Call {
-    /// Returns a request of the originator; [`Cse::send`] gives it its target.
+    /// Returns a request on behalf of the originator. [`Cse::send`] sets its target.
     pub(super) fn request(&self, method: Method, purpose: Purpose) -> RequestPrimitive {
         let filter = if purpose == Purpose::Search {
             self.parameters.filter.parameters().to_vec()
@@ -131,7 +132,8 @@ impl Call {
         }
     }
 
-    /// Returns where an address leads. Where resources are hidden, it leads nowhere unless the originator may know the resource.
+    /// Resolves an address. If resources are hidden, this fails unless the originator is allowed to know of the
+    /// resource.
     pub(super) async fn locate(&self, address: &Address) -> Result<Location, Answer> {
         let question = if self.cse.hides_resources {
             self.request(Method::Retrieve, Purpose::Location)
@@ -166,18 +168,18 @@ impl Call {
         }
     }
 
-    /// Returns where the address in an attribute leads.
+    /// Resolves an address that is the value of an attribute.
     pub(super) async fn locate_reference(&self, attribute: &str, address: &str) -> Result<Location, Answer> {
         let location = async { self.locate(&self.cse.address(address)?).await }.await;
         location.map_err(|refusal| match refusal.code {
             Code::NOT_FOUND | Code::BAD_REQUEST => {
-                Answer::wrong(format!("{attribute}: {address} leads nowhere: {}", refusal.reason()))
+                Answer::wrong(format!("{attribute}: cannot resolve {address}: {}", refusal.reason()))
             }
             _ => refusal,
         })
     }
 
-    /// Reads a resource in the name of the originator.
+    /// Reads a resource on behalf of the originator.
     pub(super) async fn read(&self, address: &Address) -> ResponsePrimitive {
         self.cse.send(address, self.request(Method::Retrieve, Purpose::Operation)).await
     }
@@ -201,7 +203,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_in_use_stay_and_the_others_are_forgotten() {
+    fn the_cache_keeps_used_names_and_evicts_the_others() {
         let names = RootNames::default();
         for name in ["used", "unused"] {
             names.insert(name, claim::place(name));

@@ -1,4 +1,5 @@
-//! Notifications to URLs and applications: events, verifications, and what a client sends (docs/standard/onem2m/procedures.md 4).
+//! Notifications to URLs and applications: events, verification requests, and NOTIFY requests from clients
+//! (docs/standard/onem2m/procedures.md 4).
 
 use super::{
     Call, Cse,
@@ -28,12 +29,13 @@ use serde_json::{Value as Json, json};
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 
-/// Time that a target has to answer a verification. A device with one thread needs more than its own limit of 5 s.
+/// Timeout for a target's response to a verification request. A single-threaded device needs more than its own timeout
+/// of 5 s.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
-/// A notification on its way.
+/// A notification in flight.
 pub(super) struct Notification {
-    /// The number of its job, if it has one.
+    /// The number of the delivery job, or 0 if there is none.
     job: u64,
     from: String,
     content: Json,
@@ -44,7 +46,7 @@ pub(super) struct Notification {
     deadline: Instant,
 }
 
-/// Does the jobs that nodes have for oneM2M.
+/// Executes the oneM2M delivery jobs that nodes send to this edge.
 pub(crate) struct Notifier(pub(super) Arc<Cse>);
 
 impl Outbound for Notifier {
@@ -62,10 +64,10 @@ impl Outbound for Notifier {
             let delivery = match &job.what {
                 Some(What::Events(events)) => self.0.send_events(events, notification).await,
                 Some(What::Result(result)) => self.0.send_result(result, notification).await,
-                _ => Err("it is no notification of oneM2M".to_owned()),
+                _ => Err("not a oneM2M notification".to_owned()),
             };
             delivery.unwrap_or_else(|why| {
-                Delivery::failed(job.job, format!("unreadable job: {why}"), "undeliverable")
+                Delivery::failed(job.job, format!("invalid delivery job: {why}"), "undeliverable")
             })
         })
     }
@@ -82,7 +84,7 @@ impl Notification {
 }
 
 impl Cse {
-    /// Returns a notification of this CSE that has no content yet.
+    /// Returns a notification from this CSE, without content.
     fn notification(&self, limit: Duration) -> Notification {
         let from = format!("/{}", self.names.id);
         let deadline = Instant::now() + limit;
@@ -100,7 +102,7 @@ impl Cse {
     async fn send_events(&self, job: &v1::Events, notification: Notification) -> Result<Delivery, String> {
         let events: Result<Vec<Event>, _> = job.events.iter().cloned().map(Event::try_from).collect();
         let events = events.map_err(|error| error.to_string())?;
-        let Event { subscription, subscriber, target, .. } = events.first().ok_or("it has no event")?;
+        let Event { subscription, subscriber, target, .. } = events.first().ok_or("the job contains no events")?;
         let is_old = extra::is_set(subscription, extra::IS_OLD);
         let content = self.dialect(is_old).verbatim_notification(&events, job.is_batch);
         let notification =
@@ -112,8 +114,8 @@ impl Cse {
         Ok(self.deliver(target, contact, &notification).await)
     }
 
-    /// Sends a notification to a URL or an application. `contact` asks for the ways to an application, in the name of the entity
-    /// that has to be allowed to notify it.
+    /// Sends a notification to a URL or an application. `contact` is the request that retrieves the application's
+    /// points of access, on behalf of the entity that needs permission to notify it.
     pub(super) async fn deliver(
         &self,
         target: &str,
@@ -150,7 +152,7 @@ impl Cse {
         match points.split_first() {
             Some((first, others)) => self.post(first, others, notification).await,
             None => unreached(format!(
-                "{} has no poa with HTTP or coap://, and no pollingChannel",
+                "{} has neither an HTTP or coap:// poa nor a pollingChannel",
                 id::resource_id(&application)
             )),
         }
@@ -175,7 +177,7 @@ impl Cse {
         }
     }
 
-    /// Puts a notification into a polling channel, as the request that its application will get.
+    /// Queues a notification in a polling channel, as the request primitive that the application will receive.
     async fn enqueue(&self, channel: &Path, to: &str, notification: &Notification) -> Delivery {
         let Notification { job, from, content, .. } = notification;
         let (operation, request_id) = (Operation::Notify as u8, rand::random::<u64>().to_string());
@@ -199,7 +201,7 @@ impl Cse {
             StatusCode::Ok => Delivery::answered(*job, HttpStatus::OK),
             _ => Delivery::failed(
                 *job,
-                format!("the pollingChannel takes nothing now: {}", response.info),
+                format!("the pollingChannel did not accept the notification: {}", response.info),
                 "unanswered",
             ),
         }
@@ -207,14 +209,15 @@ impl Cse {
 }
 
 impl Call {
-    /// Asks the targets of a new or changed subscription whether they are there. Any answer counts; only silence refuses.
+    /// Sends a verification request to the targets of a new or updated subscription. Any response from a target counts
+    /// as success.
     pub(super) async fn verify(
         &self,
         method: Method,
         address: &Address,
         subscription: &Representation,
     ) -> Result<(), Answer> {
-        // Nobody is called for an unauthorized client.
+        // Authorize first, so that an unauthorized client cannot cause an outbound request.
         let location = self.authorize(method, address, subscription).await?;
         let group = location.path.parent().filter(|_| is_fan_out_point(&location.path));
         let path = match (subscription.text("id").map(|name| id_of("subscriptions", name)), group) {
@@ -237,11 +240,11 @@ impl Call {
             match result.http_status {
                 0 => Err(Answer::refusal(
                     Code::VERIFICATION_FAILED,
-                    format!("nu: {name} did not answer the verification: {}", result.transport_error),
+                    format!("nu: {name} did not respond to the verification request: {}", result.transport_error),
                 )),
                 403 if target.starts_with('/') => Err(Answer::refusal(
                     Code::SUBSCRIBER_HAS_NO_PRIVILEGE,
-                    format!("nu: {} may not notify {name}", self.originator.id),
+                    format!("nu: {} has no permission to notify {name}", self.originator.id),
                 )),
                 _ => Ok(()),
             }
@@ -249,18 +252,18 @@ impl Call {
         try_join_all(verifications.collect::<Vec<_>>()).await.map(drop)
     }
 
-    /// Passes a NOTIFY on to the application that it is for.
+    /// Forwards a NOTIFY to its target application.
     pub(super) async fn notify(&self, address: &Address) -> Result<Answer, Answer> {
         self.refuse_non_blocking()?;
         let location = self.locate(address).await?;
         let content: Json = serde_json::from_slice(&self.body)
-            .map_err(|error| Answer::wrong(format!("body: is no JSON: {error}")))?;
+            .map_err(|error| Answer::wrong(format!("body: is not valid JSON: {error}")))?;
         let mut names =
             content.as_object().into_iter().flatten().filter_map(|(name, _)| name.strip_prefix("m2m:"));
         let is_resource = names.any(|name| Type::named(name).is_some());
         if location.view.resource_type != ResourceType::Application || is_resource {
             return Err(Answer::wrong(
-                "Content-Type: has no ty, and this is no notification to an AE; application/json;ty=3 creates a container",
+                "Content-Type: ty is missing, and the request is not a notification to an AE; for example, application/json;ty=3 creates a container",
             ));
         }
         let content = verbatim::wrap(&self.body).ok_or_else(|| Answer::wrong("body: is not valid JSON"))?;
@@ -268,7 +271,7 @@ impl Call {
             .cse
             .calling
             .try_acquire()
-            .map_err(|_| Answer::busy("too many notifications are being passed on"))?;
+            .map_err(|_| Answer::busy("too many notifications are being forwarded"))?;
         let notification =
             Notification { from: self.originator.id.clone(), ..self.cse.notification(ANSWER_WITHIN) };
         let (target, contact) =
@@ -282,12 +285,12 @@ impl Call {
             200..=299 => Ok(Answer::ok(Json::Null)),
             403 => Err(Answer::refusal(
                 Code::NO_PRIVILEGE,
-                format!("{} may not notify this AE", self.originator.id),
+                format!("{} has no permission to notify this AE", self.originator.id),
             )),
             0 => Err(Answer::refusal(Code::NOT_REACHABLE, result.transport_error)),
             status => Err(Answer::refusal(
                 Code::NOT_REACHABLE,
-                format!("the AE has answered with the status {status} of HTTP"),
+                format!("the AE responded with HTTP status {status}"),
             )),
         }
     }

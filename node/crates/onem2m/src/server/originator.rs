@@ -1,5 +1,5 @@
-//! The originator of a request, and the AE-ID of a registration (docs/standard/onem2m/procedures.md 2). The checks are those of ETSI
-//! M2M: `X-M2M-Origin` has to agree with what the connection has proved, exactly as `From`.
+//! The originator of a request, and the AE-ID of a registration (docs/standard/onem2m/procedures.md 2). The checks are
+//! the same as for ETSI M2M: like `From`, `X-M2M-Origin` must match the authenticated identity.
 
 use super::{
     Cse,
@@ -18,18 +18,18 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use http::request::Parts;
 use std::net::IpAddr;
 
-/// The administrator, as clients of an older server name it. Only open mode believes it.
+/// The administrator's origin, as sent by clients of an older server. Accepted only in open mode.
 const OLD_ADMINISTRATOR: &str = "admin:admin";
 
 pub(super) struct Originator {
-    /// The entity whose rights count.
+    /// The entity whose permissions apply.
     pub(super) entity: Entity,
-    /// The id by which oneM2M knows it.
+    /// The originator's oneM2M id.
     pub(super) id: String,
     pub(super) source: Option<IpAddr>,
     /// For a registration: the id of the new application.
     pub(super) application: Option<String>,
-    /// For a poll, which may outlast the credential.
+    /// Watches the credential during a poll, which may outlast it.
     pub(super) credential: CredentialWatch,
 }
 
@@ -62,7 +62,7 @@ impl Cse {
             _ if wants_id => id::entity(&self.scl, &self.names, &made_id(origin)),
             _ => Some(
                 id::entity(&self.scl, &self.names, origin)
-                    .ok_or_else(|| Answer::wrong("X-M2M-Origin: is no AE-ID and no CSE-ID"))?,
+                    .ok_or_else(|| Answer::wrong("X-M2M-Origin: is not a valid AE-ID or CSE-ID"))?,
             ),
         };
         let basic = has_password.then(|| format!("Basic {}", BASE64_STANDARD.encode(origin)));
@@ -91,7 +91,7 @@ impl Cse {
         })
     }
 
-    /// Returns the id of the application that an entity registers. `is_claimed`: the origin has named the entity.
+    /// Returns the id of the application that an entity registers. `is_claimed` is true if the origin named the entity.
     fn new_application(
         &self,
         entity: &Entity,
@@ -101,20 +101,20 @@ impl Cse {
         let origin = parameters.head.from.as_str();
         match self.scl.local_path(&entity.0).as_ref().map(Path::segments) {
             Some([]) => Ok(made_id(origin)),
-            // Such a client creates many, and never learns their ids.
+            // Such a client creates many applications and never learns their ids.
             _ if has_password(origin) && !self.demands_proof => Ok(made_id(origin)),
             Some([collection, own]) if collection == "applications" => {
-                // Old clients go on with the origin that they have, whatever AE-ID they get.
+                // Legacy clients keep using their origin, whichever AE-ID they are assigned.
                 let is_tolerated = parameters.is_old && !origin.contains(&id::ae_id(own));
                 if is_claimed && id::ae_id(own) != *own && !is_tolerated {
-                    let why = "X-M2M-Origin: an AE-ID begins with C or S, but not with Cetsi-, and has only letters, digits and - . _";
+                    let why = "X-M2M-Origin: an AE-ID must start with C or S, but not with Cetsi-, and contain only letters, digits and - . _";
                     return Err(Answer::wrong(why));
                 }
                 Ok(own.clone())
             }
             _ => Err(Answer::refusal(
                 Code::NO_PRIVILEGE,
-                "X-M2M-Origin: an application registers itself, with its AE-ID",
+                "X-M2M-Origin: an application must register itself, with its own AE-ID",
             )),
         }
     }

@@ -1,4 +1,4 @@
-//! The meaning of a request's parameters (docs/standard/onem2m/requests.md 5 and 6).
+//! Interprets the parameters of a request (docs/standard/onem2m/requests.md 5 and 6).
 
 use super::{
     answer::{Answer, Code},
@@ -10,7 +10,7 @@ use serde_json::{Map, Value as Json};
 
 /// Parameters whose values are joined by `+`.
 const LISTS: [&str; 8] = ["ty", "chty", "pty", "atrl", "lbl", "clbl", "palb", "cty"];
-/// Parameters of the standard that would change the outcome, and are not implemented.
+/// Unimplemented parameters of the standard that would change the outcome.
 const UNSUPPORTED: [&str; 8] = ["rids", "tids", "ltids", "tqi", "asi", "auri", "sqi", "rp"];
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -42,7 +42,7 @@ pub(super) enum Content {
 pub(super) enum ResponseType {
     /// The client reads the result from a request resource.
     Fetched,
-    /// The result comes as a notification.
+    /// The result is sent as a notification.
     Notified,
     Blocking,
 }
@@ -50,14 +50,14 @@ pub(super) enum ResponseType {
 #[derive(Clone, Debug)]
 pub(super) struct Parameters {
     pub(super) head: Head,
-    /// True for a client that names no release, or one before 3.
+    /// True for a legacy client, which specifies no release or a release before 3.
     pub(super) is_old: bool,
     pub(super) content: Content,
     pub(super) response_type: ResponseType,
     pub(super) filter: Filter,
-    /// `atrl`: the only attributes to show, if there are any.
+    /// `atrl`: if not empty, the only attributes to return.
     pub(super) attributes: Vec<String>,
-    /// True if addresses are to be resource-IDs (`drt=2`).
+    /// True if addresses are returned as resource-IDs (`drt=2`).
     pub(super) wants_ids: bool,
     /// `arp`: names to append to each match.
     pub(super) suffix: Vec<String>,
@@ -71,12 +71,12 @@ impl Parameters {
             Some(other) => {
                 return Err(Answer::refusal(
                     Code::RELEASE_NOT_SUPPORTED,
-                    format!("X-M2M-RVI: {other} is no release; send 3"),
+                    format!("X-M2M-RVI: {other} is not a supported release; send 3"),
                 ));
             }
         };
         if !is_old && head.to.ends_with('/') {
-            return Err(Answer::wrong("the address ends with a slash"));
+            return Err(Answer::wrong("the address must not end with a slash"));
         }
         let (mut content, mut response_type, mut wants_ids) = (None, ResponseType::Blocking, false);
         let (mut criteria, mut attributes, mut suffix) = (Vec::new(), Vec::new(), Vec::new());
@@ -88,7 +88,7 @@ impl Parameters {
                 ("rt", "3" | "4") | ("da", _) => {}
                 ("drt", "1" | "2") => wants_ids = value == "2",
                 ("rt" | "drt", _) => {
-                    return Err(Answer::wrong(format!("{name}: {value} is no value that is known here")));
+                    return Err(Answer::wrong(format!("{name}: unsupported value {value}")));
                 }
                 ("atrl", _) => attributes.push(value),
                 ("arp", _) => {
@@ -110,18 +110,18 @@ impl Parameters {
         {
             return Err(Answer::refusal(
                 Code::NOT_IMPLEMENTED,
-                format!("{name}: filters select what a GET shows, and no change"),
+                format!("{name}: filter criteria are supported for GET, not for conditional writes"),
             ));
         }
         Ok(Parameters { head, is_old, content, response_type, filter, attributes, wants_ids, suffix })
     }
 
-    /// Returns true if the request asks for one resource, now and whatever it contains.
+    /// Returns true if the request retrieves a single resource.
     pub(super) fn is_plain_retrieve(&self) -> bool {
         (self.head.operation, self.content) == (Operation::Retrieve, Content::Resource)
     }
 
-    /// Returns a representation with the attributes that were asked for.
+    /// Returns a representation with only the requested attributes.
     pub(super) fn selected(&self, name: String, mut attributes: Map<String, Json>) -> Json {
         if !self.attributes.is_empty() {
             attributes.retain(|name, _| self.attributes.contains(name));
@@ -145,7 +145,7 @@ impl Content {
 fn result_content(operation: Operation, sent: Option<&str>, filter: &Filter) -> Result<Content, Answer> {
     use Operation::{Create, Delete, Notify, Retrieve, Update};
     Ok(match (sent, operation) {
-        // Clients of Mobius send 1 with it.
+        // Mobius clients send `rcn=1` with a discovery.
         (None | Some("1" | "11"), Retrieve) if filter.is_discovery => Content::Addresses,
         (None, Delete | Notify) | (Some("0"), Create | Update | Delete) => Content::Nothing,
         (None, _) | (Some("1"), Create | Retrieve | Update | Delete) => Content::Resource,
@@ -154,7 +154,7 @@ fn result_content(operation: Operation, sent: Option<&str>, filter: &Filter) -> 
         (Some("6"), Retrieve | Delete) => Content::References,
         (Some(sent @ ("4" | "5" | "8")), Retrieve) if filter.is_discovery => {
             return Err(Answer::wrong(format!(
-                "rcn: {sent} does not fit a discovery, which has 6 and 11; leave out fu=1"
+                "rcn: {sent} is not valid for a discovery; use 6 or 11, or omit fu=1"
             )));
         }
         (Some("4"), Retrieve | Delete) => Content::ResourceAndDescendants,
@@ -162,14 +162,14 @@ fn result_content(operation: Operation, sent: Option<&str>, filter: &Filter) -> 
         (Some("7"), Retrieve) => {
             return Err(Answer::refusal(
                 Code::NOT_IMPLEMENTED,
-                "rcn: 7 is not implemented; read the address in lnk",
+                "rcn: 7 is not implemented; retrieve the address in lnk instead",
             ));
         }
         (Some("8"), Retrieve | Delete) => Content::Descendants,
         (Some("9"), Create | Update) => Content::Changes,
         (Some(sent), _) => {
             let operation = format!("{operation:?}").to_uppercase();
-            return Err(Answer::wrong(format!("rcn: {sent} does not fit the operation {operation}")));
+            return Err(Answer::wrong(format!("rcn: {sent} is not valid for the operation {operation}")));
         }
     })
 }
@@ -183,7 +183,7 @@ fn pairs(query: &str) -> Vec<(String, String)> {
         for value in values.split(|c| c == '+' && list.is_some()) {
             let field = format!("{name}={value}");
             for (name, value) in form_urlencoded::parse(field.as_bytes()) {
-                // Libraries escape the plus. Only labels and media types may contain one.
+                // Libraries percent-encode the plus sign. Only labels and media types may contain a literal one.
                 let values = value.split(|c| matches!(c, '+' | ' ') && list.is_some_and(|at| at < 4));
                 pairs.extend(values.map(|value| (name.to_string(), value.to_owned())));
             }

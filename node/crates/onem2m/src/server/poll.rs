@@ -1,5 +1,5 @@
-//! `pcu` of a polling channel (docs/standard/onem2m/procedures.md 6). A request counts as delivered when the connection has
-//! taken it, as in a channel of ETSI M2M (docs/decisions/0015).
+//! The `pcu` of a polling channel (docs/standard/onem2m/procedures.md 6). A request counts as delivered once it has
+//! been written to the connection, as in an ETSI M2M channel (docs/decisions/0015).
 
 use super::{
     Call,
@@ -25,19 +25,19 @@ impl Call {
         {
             return Err(Answer::refusal(
                 Code::NOT_FOUND,
-                "pcu: only a pollingChannel that oneM2M has created has it",
+                "pcu: exists only below a pollingChannel that was created through oneM2M",
             ));
         }
         match self.parameters.head.operation {
             Operation::Retrieve => {}
-            // The answer to a request that was polled. Nobody waits for it.
+            // The response to a polled request, which nothing waits for.
             Operation::Notify => {
                 return self.view(self.read(&location.path.into()).await).map(|_| Answer::ok(Json::Null));
             }
             _ => {
                 return Err(Answer::refusal(
                     Code::NOT_ALLOWED,
-                    "pcu: is polled by GET, and takes answers by POST without ty",
+                    "pcu: use GET to poll, or POST without ty to send a response",
                 ));
             }
         }
@@ -54,12 +54,12 @@ impl Call {
             () = credential.ended() => None,
             polled = timeout(self.parameters.head.time_left.unwrap_or(Duration::MAX), poll) => Some(polled),
         };
-        // A request that was not handed over stays in the channel.
+        // A request that was not delivered stays in the channel.
         let Some(polled) = polled.filter(|_| !credential.has_ended()) else {
             return Err(Answer::refusal(Code::NOT_AUTHENTICATED, no_longer_valid().info));
         };
         let Ok(Exchange { response, handed, .. }) = polled else {
-            return Err(Answer::refusal(Code::TIMEOUT, "nothing came; poll again"));
+            return Err(Answer::refusal(Code::TIMEOUT, "no request arrived before the timeout; poll again"));
         };
         let carried = match &response.body {
             Body::Message(notify) => notify.get("representation"),
@@ -72,7 +72,7 @@ impl Call {
                 });
                 Ok(primitive.map_or_else(|failure| failure, Answer::ok).confirmed_by(handed))
             }
-            // ETSI M2M hides the channel from a stranger.
+            // ETSI M2M hides the channel from unauthorized clients.
             (_, StatusCode::NotFound | StatusCode::PermissionDenied) => {
                 Err(self.refusal(ResponsePrimitive::status(StatusCode::PermissionDenied)))
             }

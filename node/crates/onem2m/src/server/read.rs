@@ -16,18 +16,18 @@ use banyan_program::clock;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde_json::{Map, Value as Json, json};
 
-/// Number of resources that one request reads at once.
+/// Number of resources that one request reads concurrently.
 pub(super) const READS_AT_ONCE: usize = 32;
 
 /// The results of a search.
 pub(super) struct Matches {
     pub(super) all: Vec<Match>,
-    /// The offset of the next ones, if there are more.
+    /// The offset of the next page, if there are more results.
     pub(super) next_offset: Option<usize>,
 }
 
 impl Matches {
-    /// Puts parents before their children: a shard finds the children of CSEBase after what is below them.
+    /// Orders parents before their children, because a shard finds the children of CSEBase after their descendants.
     pub(super) fn with_roots_first(mut self) -> Matches {
         self.all.sort_by_key(|found| found.path.segments().len() > 2);
         self
@@ -55,7 +55,7 @@ impl Call {
         }
     }
 
-    /// Returns the answer to a search.
+    /// Returns the response to a search.
     pub(super) async fn discovered(&self, discovery: &Representation) -> Result<Answer, Answer> {
         let Matches { all, next_offset } = self.matches(discovery).await?.with_roots_first();
         let content = if self.parameters.content == Content::References {
@@ -66,11 +66,11 @@ impl Call {
         Ok(Answer::ok(content).continued_at(next_offset))
     }
 
-    /// Reads the results of a search, and follows `arp` from each.
+    /// Parses the results of a search, and follows `arp` from each match.
     pub(super) async fn matches(&self, discovery: &Representation) -> Result<Matches, Answer> {
         let all = extra::texts(discovery, "discoveryURI").iter().map(|text| Match::parse(text));
         let all: Vec<Match> = all.collect::<Option<_>>().ok_or_else(|| {
-            Refusal::new(StatusCode::InternalServerError, "a node's answer to the search cannot be read")
+            Refusal::new(StatusCode::InternalServerError, "cannot parse a node's response to the search")
         })?;
         let next_offset =
             extra::is_set(discovery, "truncated").then(|| self.parameters.filter.skipped + all.len() + 1);
@@ -104,10 +104,10 @@ impl Call {
         }
     }
 
-    /// Returns what `arp` leads to from a match, if it exists and the originator may read it.
+    /// Returns the resource that `arp` addresses relative to a match, if it exists and the originator may read it.
     async fn followed(&self, found: Match) -> Result<Option<Match>, Answer> {
         if self.parameters.suffix.iter().any(|name| name == "fopt") {
-            return Err(Answer::refusal(Code::NOT_IMPLEMENTED, "arp: does not lead through fopt"));
+            return Err(Answer::refusal(Code::NOT_IMPLEMENTED, "arp: must not contain fopt"));
         }
         let view = self
             .readable(&Address { start: found.path, names: self.parameters.suffix.clone(), request: None })

@@ -1,4 +1,4 @@
-//! Addresses in the attributes of a resource. Each is stored as it was sent, and with what it means.
+//! Addresses in the attributes of a resource. Each address is stored both as it was sent and in resolved form.
 
 use super::{
     Call,
@@ -14,11 +14,11 @@ use banyan_model::{
 use futures_util::future::try_join_all;
 use tracing::warn;
 
-/// Ends of a URL that choose JSON, the only format there is.
+/// URL suffixes that select JSON, the only supported format.
 const JSON_CHOICES: [&str; 2] = ["?ct=json", "&ct=json"];
 
 impl Call {
-    /// Gives the references of a new resource, or of the changes to the one at an address, their meaning.
+    /// Resolves the references in a new resource, or in an update to the resource at `address`.
     pub(super) async fn resolve_references(
         &self,
         address: &Address,
@@ -45,27 +45,28 @@ impl Call {
         Ok(())
     }
 
-    /// Returns the URL of a target of notifications, or the address of its application.
+    /// Returns the URL of a notification target, or the address of the target application.
     pub(super) async fn target(&self, attribute: &str, target: &str) -> Result<String, Answer> {
         if !target.contains("://") {
-            return self.of_type(attribute, target, (ResourceType::Application, "URL and no AE")).await;
+            return self.of_type(attribute, target, (ResourceType::Application, "a URL or an AE")).await;
         }
         let url = JSON_CHOICES.iter().find_map(|choice| target.strip_suffix(choice)).unwrap_or(target);
         if url.contains(char::is_whitespace) {
-            return Err(Answer::wrong(format!("{attribute}: {target} is no URL")));
+            return Err(Answer::wrong(format!("{attribute}: {target} is not a valid URL")));
         }
         if !event::is_served(url) || url.ends_with("ct=xml") || url.ends_with("ct=cbor") {
             if !self.parameters.is_old || event::is_served(url) {
                 return Err(Answer::refusal(
                     Code::NOT_IMPLEMENTED,
-                    format!("{attribute}: notifications are JSON over HTTP or coap://"),
+                    format!("{attribute}: notifications are only sent as JSON over HTTP or coap://"),
                 ));
             }
-            // Devices that subscribe at each start send nothing at all if that is refused.
+            // Accept the target, because devices that subscribe on every start send no data at all if the subscription
+            // is rejected.
             let scheme = url.split(':').next();
             warn!(
                 originator = self.originator.id,
-                scheme, "a target of notifications is kept, but gets none: it is neither HTTP nor coap://"
+                scheme, "notification target accepted but will not be notified: only HTTP and coap:// are supported"
             );
         } else if let Some(why) = self.cse.contacts.never_calls(url) {
             return Err(Answer::wrong(format!("{attribute}: {why}")));
@@ -74,7 +75,7 @@ impl Call {
     }
 
     async fn policy(&self, attribute: &str, address: &str) -> Result<String, Answer> {
-        self.of_type(attribute, address, (ResourceType::AccessRight, "accessControlPolicy")).await
+        self.of_type(attribute, address, (ResourceType::AccessRight, "an accessControlPolicy")).await
     }
 
     async fn of_type(
@@ -85,7 +86,7 @@ impl Call {
     ) -> Result<String, Answer> {
         let location = self.locate_reference(attribute, address).await?;
         if location.view.resource_type != of {
-            return Err(Answer::wrong(format!("{attribute}: {address} is no {name}")));
+            return Err(Answer::wrong(format!("{attribute}: {address} is not {name}")));
         }
         Ok(self.cse.scl.address(&location.path))
     }

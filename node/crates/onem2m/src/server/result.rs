@@ -1,4 +1,4 @@
-//! An answer of the cluster in the words of oneM2M (docs/standard/onem2m/requests.md 5 and
+//! Translates a response from the cluster to oneM2M (docs/standard/onem2m/requests.md 5 and
 //! docs/standard/onem2m/procedures.md 5).
 
 use super::{
@@ -26,7 +26,7 @@ impl Call {
         }
     }
 
-    /// Returns the representation in a response, or its refusal.
+    /// Returns the representation in a response, or its error.
     pub(super) fn view(&self, response: ResponsePrimitive) -> Result<Representation, Answer> {
         match response.body {
             Body::Representation(view) => Ok(view),
@@ -44,7 +44,7 @@ impl Call {
         Ok((path, name, attributes))
     }
 
-    /// Returns an answer as a response primitive.
+    /// Encodes a response as a oneM2M response primitive.
     pub(super) fn primitive(&self, answer: Answer, from: &str) -> Json {
         let head = &self.parameters.head;
         let mut primitive = json!({ "rsc": answer.code.number, "rqi": head.request_id.as_deref().unwrap_or_default(), "to": head.from, "fr": from });
@@ -61,11 +61,11 @@ impl Call {
         match self.parameters.head.number.unwrap_or_default() {
             number::SUBSCRIPTION => Answer::refusal(
                 Code::NOT_SUBSCRIBABLE,
-                "this resource takes no subscriptions; its parent does",
+                "this resource does not support subscriptions; subscribe to its parent",
             ),
             number => Answer::refusal(
                 Code::INVALID_CHILD_TYPE,
-                format!("ty: this resource has no children of the type {number}"),
+                format!("ty: this resource cannot have children of type {number}"),
             ),
         }
     }
@@ -81,19 +81,19 @@ impl Call {
                 self.missing_or_hidden()
             }
             Code::NOT_ALLOWED if self.parameters.head.operation == Operation::Create => self.wrong_parent(),
-            // Old clients stop unless they get this one.
+            // Legacy clients abort on any other code.
             Code::ALREADY_REGISTERED if self.parameters.is_old => refusal.with_code(Code::CONFLICT),
             Code::NO_PRIVILEGE if is_bare => {
                 let hint = if self.cse.demands_proof {
                     ""
                 } else {
-                    "; `banyan dev --open` lets everybody do everything"
+                    "; `banyan dev --open` disables access control"
                 };
                 let id = &self.originator.id;
                 Answer::refusal(
                     refusal.code,
                     format!(
-                        "{id} has no right to do this; an application sends its AE-ID (aei) in X-M2M-Origin{hint}"
+                        "{id} has no permission for this operation; an application must send its AE-ID (aei) in X-M2M-Origin{hint}"
                     ),
                 )
             }
@@ -101,7 +101,7 @@ impl Call {
         }
     }
 
-    /// Returns the one response for a resource that does not exist and for one that is hidden from the originator.
+    /// Returns the same response for a resource that does not exist and for one that is hidden from the originator.
     fn missing_or_hidden(&self) -> Answer {
         let why = format!("the resource does not exist, or {} has no permission on it", self.originator.id);
         Answer::refusal(Code::NOT_FOUND, why)
@@ -137,7 +137,7 @@ impl Call {
                 json!({ "m2m:rce": { "uri": self.structured_address(&path).await?, name: attributes } })
             }
             content => {
-                // Who may change a resource does not learn the rest of it by that.
+                // Permission to update a resource must not reveal its other attributes.
                 let is_hidden =
                     operation == Operation::Update && self.readable(&path.clone().into()).await?.is_none();
                 if content == Content::Changes || is_hidden {
@@ -159,13 +159,13 @@ impl Call {
         }
         Err(Answer::refusal(
             Code::NOT_FOUND,
-            "the resource does not meet the conditions; to search below it, send fu=1",
+            "the resource does not match the filter criteria; to search below it, send fu=1",
         ))
     }
 
-    /// Keeps the attributes that the server has set, or has set to another value than was sent.
+    /// Keeps only the attributes that the server assigned, or set to a different value than the client sent.
     fn keep_changes(&self, name: &str, attributes: &mut Map<String, Json>) {
-        // A non-blocking request has no body any more.
+        // The body of a non-blocking request is no longer available.
         let body: Json = serde_json::from_slice(&self.body).unwrap_or_default();
         let is_new = self.parameters.head.operation == Operation::Create;
         attributes.retain(|attribute, value| match body[name].get(attribute) {
@@ -186,7 +186,7 @@ impl Call {
             return Err(Answer::refusal(Code::NO_MEMBERS, "the group has no members"));
         }
         if responses.iter().all(|(_, response)| response.status == StatusCode::RequestTimeout) {
-            return Err(Answer::refusal(Code::MEMBERS_SILENT, "no member has answered in time"));
+            return Err(Answer::refusal(Code::MEMBERS_SILENT, "no group member responded before the timeout"));
         }
         let primitives = stream::iter(responses).map(|(member, response)| async move {
             let from = format!(
@@ -201,7 +201,7 @@ impl Call {
     }
 }
 
-/// Returns the members of a fan-out with their responses; those of a group in the group stand in its place.
+/// Returns the members of a fan-out with their responses. A nested group is replaced by its members.
 fn of_members(responses: &Struct) -> Vec<(String, ResponsePrimitive)> {
     let mut all = Vec::new();
     for status in responses.structs("status") {
@@ -213,7 +213,7 @@ fn of_members(responses: &Struct) -> Vec<(String, ResponsePrimitive)> {
             (_, Some("STATUS_OK" | "STATUS_CREATED")) => ResponsePrimitive::status(StatusCode::Ok),
             (_, name) => {
                 let why = format!(
-                    "{}; the answers of the members before this one fill the aggregated answer",
+                    "{}; content omitted because the responses of earlier members filled the aggregated response",
                     name.unwrap_or_default()
                 );
                 Refusal::new(StatusCode::InternalServerError, why).into()

@@ -30,7 +30,7 @@ impl Call {
             resource.set("appId", Value::Text(application.clone()));
             self.check_own_name(application, &resource)?;
         } else if resource.get("id").is_none() && (address.is_cse_base() || number == number::SUBSCRIPTION) {
-            // The name decides about the shard, and a verification has it.
+            // Generate the name here, because it determines the shard and is part of the verification request.
             let prefix = Type::of(&resource).map_or("", |of| of.name);
             resource.set("id", Value::Text(format!("{prefix}_{:016x}", banyan_client::number_for_name())));
         }
@@ -45,7 +45,7 @@ impl Call {
         self.write(Method::Update, address, changes).await
     }
 
-    /// Deletes the target. What the answer is to show is read before.
+    /// Deletes the target. Any content for the response is retrieved first.
     pub(super) async fn delete(&self, address: &Address) -> Result<Answer, Answer> {
         let request = self.request(Method::Delete, Purpose::Operation);
         if self.parameters.content == Content::Nothing {
@@ -56,17 +56,17 @@ impl Call {
         if address::is_fan_out_point(&location.path) {
             return Err(Answer::refusal(
                 Code::NOT_IMPLEMENTED,
-                "rcn: a DELETE through fopt answers without content",
+                "rcn: a DELETE through fopt cannot return content",
             ));
         }
         let shown = self.retrieve(address).await?;
-        // `la` may be another instance by now.
+        // `la` may refer to a different instance by now.
         let target = shown.resource().map_or_else(|| address.clone(), |path| path.clone().into());
         let deletion = self.carry_out(&target, request).await?;
         Ok(shown.with_code(deletion.code))
     }
 
-    /// Sends the request that the client has asked for, and returns its result.
+    /// Executes the client's request and returns its result.
     pub(super) async fn carry_out(
         &self,
         address: &Address,
@@ -80,7 +80,7 @@ impl Call {
         self.result(self.cse.send(address, request).await).await
     }
 
-    /// Rejects a registration under a name that may be the ID of another application, if the settings demand that.
+    /// Rejects a registration under a name that may be the ID of another application, if `onem2m.own_names` is set.
     fn check_own_name(&self, application: &str, resource: &Representation) -> Result<(), Answer> {
         let is_restricted = self.cse.demands_own_name && self.originator.entity.0 != self.cse.scl.base;
         if is_restricted && resource.text(extra::NAME).is_some_and(|name| name != ae_id(application)) {
@@ -90,7 +90,8 @@ impl Call {
         Ok(())
     }
 
-    /// Returns the target for a new child of CSEBase, whose id has to be final before the request finds its shard.
+    /// Returns the target for a new child of CSEBase. The child's id must be final before the request is routed to its
+    /// shard.
     async fn below_cse_base(&self, resource: &mut Representation) -> Result<Path, Answer> {
         let may_stand = Type::of(resource).is_some_and(|of| of.parents.contains(&number::CSE_BASE));
         let collection =
@@ -121,7 +122,8 @@ impl Call {
         if resource.get(extra::TARGETS).is_none() {
             return self.send_resource(method, &address, resource).await;
         }
-        // A device with one thread answers the verification only after it has given up waiting for this answer.
+        // A single-threaded device responds to the verification only after its own request has timed out, so the write
+        // runs in a task that outlives the request.
         let permit = Arc::clone(&self.cse.calling).try_acquire_owned();
         let permit = permit.map_err(|_| Answer::busy("too many subscriptions are being verified"))?;
         let verified = banyan_trace::within(banyan_trace::current(), async move {
