@@ -1,4 +1,4 @@
-//! Settings of a node, and in [`gateway`] those of a gateway.
+//! Node settings. The gateway settings are in [`gateway`].
 
 pub mod gateway;
 

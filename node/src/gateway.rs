@@ -1,13 +1,14 @@
 //! The parts that a GSCL adds to an SCL: the uplink to its NSCL, and its registration there
 //! (docs/standard/procedures.md 2, 13, 14).
 //!
-//! In reading order: [`registration`] decides the next step and `nscl` carries it out; `poller` fetches requests from
-//! the communicationChannel if the NSCL cannot connect to this SCL; [`uplink`] carries all requests to the NSCL,
-//! through the first of its [`edges`] that accepts a connection; [`connection`] secures the uplink with the keys of TS
-//! 102 690 clause 8, the first of which [`bootstrap`] obtains and [`root_key`] stores. [`managed`] lets the NSCL manage the gateway.
+//! In reading order: [`registration`] decides the next step and `nscl` executes it; `poller` fetches requests from the
+//! communicationChannel if the NSCL cannot connect to this SCL; [`uplink`] carries all requests to the NSCL, through
+//! the first of its [`edges`] that accepts a connection; [`connection`] secures the uplink with the keys of TS 102 690
+//! clause 8, starting from a root key that [`bootstrap`] obtains and [`root_key`] stores. [`managed`] lets the NSCL
+//! manage the gateway.
 //!
-//! Invariants: no state of the registration is stored on disk, because every step can be repeated; the local scl that
-//! represents the NSCL expires together with the registration.
+//! Invariants: no registration state is stored on disk, because every step is idempotent; the local scl that represents
+//! the NSCL expires together with the registration.
 
 pub mod bootstrap;
 pub mod bootstrapped;
@@ -35,42 +36,42 @@ use tokio::{
     time::sleep,
 };
 
-/// The way in which the NSCL reaches this SCL.
+/// How the NSCL reaches this SCL.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Reach {
-    /// The NSCL calls this address (an m2mPoc).
+    /// The NSCL connects to this address (an m2mPoc).
     Poc(String),
     /// This SCL polls a communicationChannel at the NSCL, because the NSCL cannot connect to it.
     Polling,
 }
 
-/// Checked settings of a gateway.
+/// Validated gateway settings.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// SCL-ID.
     pub scl_id: String,
-    /// Scheme and authority under which others address this SCL.
+    /// Scheme and authority at which others address this SCL.
     pub public_uri: String,
     /// Path of sclBase.
     pub scl_base: String,
-    /// sclBase of the NSCL, absolute.
+    /// Absolute URL of the NSCL's sclBase.
     pub nscl_base: String,
     /// SCL-ID of the NSCL: the name of the local scl that represents it.
     pub nscl_id: String,
     /// Registration lifetime to request.
     pub lifetime: Duration,
-    /// The way in which the NSCL reaches this SCL.
+    /// How the NSCL reaches this SCL.
     pub reach: Reach,
     /// searchStrings of the scl at the NSCL.
     pub search_strings: Vec<String>,
-    /// True if the registration ends when the gateway stops.
+    /// True if the gateway deregisters when it stops.
     pub deregister_on_stop: bool,
 }
 
-/// Shortest and longest pause after failures.
+/// Minimum and maximum backoff after a failure.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
-/// At the start: interval of checks whether the local tree is ready.
+/// Polling interval while waiting for the local tree to become ready at startup.
 const START_PAUSE: Duration = Duration::from_millis(50);
 
 /// Status of a gateway's registration; cheap to clone.
@@ -93,7 +94,7 @@ pub struct Gateway {
 }
 
 impl Gateway {
-    /// Creates a gateway over a local tree; it does nothing before [`Gateway::run`].
+    /// Creates a gateway over a local tree. Nothing happens until [`Gateway::run`] is called.
     pub fn new(config: Config, uplink: Arc<dyn Uplink>, desk: Desk) -> Gateway {
         let config = Arc::new(config);
         let nscl = Arc::new(Nscl::new(Arc::clone(&config), uplink, desk));
@@ -105,7 +106,7 @@ impl Gateway {
         Status(self.registered.subscribe())
     }
 
-    /// Registers and stays registered until `stop` resolves, then deregisters if the settings say so.
+    /// Registers and stays registered until `stop` resolves, then deregisters if `deregister_on_stop` is set.
     pub async fn run(self, stop: impl Future<Output = ()>) {
         let polling = poller::run(Arc::clone(&self.nscl), Arc::clone(&self.doubts));
         tokio::select! {
@@ -136,15 +137,15 @@ impl Gateway {
                 NextAction::Do(step) => {
                     let outcome = self.nscl.perform(step, registration.expires(clock::now())).await;
                     match &outcome {
-                        Outcome::Failed => tracing::warn!(?step, "a step of the registration failed"),
-                        outcome => tracing::debug!(?step, ?outcome, "a step of the registration"),
+                        Outcome::Failed => tracing::warn!(?step, "registration step failed"),
+                        outcome => tracing::debug!(?step, ?outcome, "registration step completed"),
                     }
                     let was_whole = registration.is_whole(clock::now());
                     registration.did(&outcome, clock::now(), rand::random());
                     let is_whole = registration.is_whole(clock::now());
                     if is_whole != was_whole {
                         let nscl = &self.config.nscl_base;
-                        tracing::info!(nscl, registered = is_whole, "the registration at the NSCL changed");
+                        tracing::info!(nscl, registered = is_whole, "NSCL registration status changed");
                     }
                     self.registered.send_replace(registration.until());
                 }

@@ -1,4 +1,4 @@
-//! The program `banyan`: it assembles members of a cluster, edges and gateways.
+//! The library of the `banyan` binary, which assembles cluster members, edges and gateways.
 //!
 //! [`roles`] starts a node, a gateway, or everything in one process for development. [`gateway`] has the parts that only a GSCL
 //! needs, [`config`] the settings, and [`manual`] writes man pages. A node's own code is in the crate `banyan-member`.

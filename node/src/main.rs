@@ -1,6 +1,7 @@
-//! The `banyan` program: cluster member, edge, gateway, local trial cluster, demo and operator's tool as subcommands. Exits
-//! with 0 on success; otherwise says the reason and exits with 1 (`ctl`: see [`CtlError::exit_code`], data: [`DataError::exit_code`]). A service
-//! writes the reason to its log, a command that somebody has typed prints it as a sentence.
+//! The `banyan` binary, with subcommands for a cluster member, an edge, a gateway, a local development cluster, the
+//! demo and administration. Exits with 0 on success; otherwise reports the error and exits with 1 (for `ctl` see
+//! [`CtlError::exit_code`], for the data commands [`DataError::exit_code`]). A service logs the error, and an
+//! interactive command prints it.
 
 use banyan::{
     config, manual,
@@ -17,7 +18,7 @@ use clap::{
 use serde_json::json;
 use std::{env, error::Error, path::PathBuf, process::ExitCode, time::Duration};
 
-/// A create makes a few hundred allocations, so the allocator matters
+/// A CREATE makes a few hundred allocations, so the allocator matters
 /// (docs/decisions/0006-mimalloc-without-huge-pages.md).
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -50,7 +51,7 @@ enum Command {
         #[arg(long, default_value = "http://127.0.0.1:8080/m2m", value_name = "URL")]
         url: String,
     },
-    /// Write the settings, certificates and keys of one machine that keeps its data, or of three.
+    /// Generate the settings, certificates and keys for a persistent deployment on one or three machines.
     ///
     /// Example: banyan init home --host nscl.example.com
     Init(banyan_ctl::init::Arguments),
@@ -58,9 +59,9 @@ enum Command {
     Ctl(banyan_ctl::Arguments),
     #[command(flatten)]
     Data(banyan_data::Command),
-    /// Save options of `banyan ctl` and of the commands for data under a name.
+    /// Save options for `banyan ctl` and the data commands as a named profile.
     Profile(banyan_ctl::profile::Arguments),
-    /// Make the certificates for a first cluster, and the key-encryption key.
+    /// Generate the certificates and the key-encryption key for a new cluster.
     ///
     /// Example: banyan certs certs --host nscl.example.com
     Certs(banyan_ctl::certs::Arguments),
@@ -72,13 +73,14 @@ enum Command {
     ///
     /// Example: banyan completions bash > /etc/bash_completion.d/banyan
     Completions {
-        /// Shell to complete for.
+        /// Shell to generate the script for.
         shell: clap_complete::Shell,
     },
-    /// Write man pages and completion scripts of banyan and banyan-edge, for packages.
+    /// Write the man pages and completion scripts of banyan and banyan-edge, for packaging.
     #[command(hide = true)]
     Manual {
-        /// Folder that becomes `/usr/share`.
+        /// Output directory, which is installed as `/usr/share`.
+        #[arg(value_name = "DIR")]
         folder: PathBuf,
     },
 }
@@ -88,13 +90,13 @@ impl Command {
     fn log_filter(&self) -> &'static str {
         match self {
             Command::Dev(arguments) => arguments.log_filter(),
-            // Its answers are its output.
+            // These commands print their results, which log lines would clutter.
             Command::Ctl(_) | Command::Data(_) => "warn",
             _ => "info",
         }
     }
 
-    /// Returns true if somebody waits for the end of this command, and false if it serves or is a job of a cluster.
+    /// Returns true for an interactive command, and false for a service or a job that runs in a cluster.
     fn is_typed(&self) -> bool {
         match self {
             Command::Node(arguments) => arguments.check || arguments.print_config || arguments.ready,
@@ -105,7 +107,8 @@ impl Command {
     }
 }
 
-/// Subcommands of other servers, and what they may mean here. By its letters `serve` is most like `secrets`.
+/// Subcommands that other servers have, with a hint for each. By spelling alone, clap would suggest `secrets` for
+/// `serve`.
 const OTHER_WORDS: [(&str, &str); 5] = [
     ("serve", SERVING),
     ("server", SERVING),
@@ -113,9 +116,10 @@ const OTHER_WORDS: [(&str, &str); 5] = [
     ("run", SERVING),
     ("status", "`banyan ctl status` shows the state of a cluster"),
 ];
-const SERVING: &str = "`banyan dev` starts a cluster to try out, `banyan node` a member of a cluster";
+const SERVING: &str = "`banyan dev` starts a local cluster for evaluation, and `banyan node` starts a cluster member";
 
-/// Parses the command line, with the options of a profile as defaults; says what is wrong with it and exits otherwise.
+/// Parses the command line, with a profile's options as defaults. Prints the error and exits if the command line is
+/// invalid.
 fn parse(profile: Option<&Profile>) -> Program {
     let program = profile.map_or_else(Program::command, |profile| profile.fill(Program::command()));
     let matches = program.try_get_matches();
@@ -139,7 +143,7 @@ fn main() -> ExitCode {
     let directives = log_filter::directives(program.command.log_filter());
     telemetry::start_with(&directives, program.log_json, log_lines::stderr);
     if let Some(problem) = log_filter::problem() {
-        tracing::error!(problem, "RUST_LOG is not understood");
+        tracing::error!(problem, "RUST_LOG is invalid");
     }
     core_dumps::off();
     open_files::raise();
@@ -157,7 +161,7 @@ fn main() -> ExitCode {
     let exit_code = exit_code(&*failure);
     if program.log_json || !is_typed && !exit_reason::print(&*failure) {
         let advice = exit_reason::advice(&*failure);
-        tracing::error!(error = &*failure, advice, "banyan ends");
+        tracing::error!(error = &*failure, advice, "banyan exiting");
     } else if prints_json {
         output::note(json!({ "error": exit_reason::sentence(&*failure), "exit_code": exit_code }));
     } else if is_typed {
@@ -166,7 +170,7 @@ fn main() -> ExitCode {
     ExitCode::from(exit_code)
 }
 
-/// Returns what scripts learn of a failure.
+/// Returns the exit code for a failure.
 fn exit_code(failure: &(dyn Error + 'static)) -> u8 {
     let of_ctl = failure.downcast_ref().map(CtlError::exit_code);
     of_ctl.or_else(|| failure.downcast_ref().map(DataError::exit_code)).unwrap_or(1)
@@ -198,7 +202,7 @@ fn run(command: Command) -> Result<(), Box<dyn Error>> {
         };
         match command {
             Command::Node(arguments) => node::run(*arguments).await?,
-            Command::Edge(_) => unreachable!("main() runs it, with a runtime of its own"),
+            Command::Edge(_) => unreachable!("main() runs the edge on its own runtime"),
             Command::Gateway(arguments) => gateway::run(arguments).await?,
             Command::Dev(arguments) => dev::run(arguments).await?,
             Command::Demo { url } => demo::play(&url, None).await?,
@@ -215,7 +219,8 @@ fn run(command: Command) -> Result<(), Box<dyn Error>> {
             }
             Command::Manual { folder } => {
                 manual::write(Program::command(), &folder)?;
-                // The page of `banyan edge` has the same name. This one replaces it, because it is right for both.
+                // The page for `banyan edge` has the same file name. This page overwrites it, because it is correct for
+                // both commands.
                 manual::write(banyan_edge::Arguments::command(), &folder)?;
             }
         }

@@ -1,4 +1,4 @@
-//! Man pages and completion scripts, written from what the programs say of their own command lines.
+//! Generates man pages and completion scripts from the command-line definitions.
 
 use std::fs;
 use std::io;
@@ -7,7 +7,7 @@ use std::path::Path;
 use clap::Command;
 use clap_complete::{Shell, generate_to};
 
-/// Folders below `/usr/share` in which shells look for completions.
+/// Directories below `/usr/share` in which shells look for completions.
 const COMPLETIONS: [(Shell, &str); 3] = [
     (Shell::Bash, "bash-completion/completions"),
     (Shell::Fish, "fish/vendor_completions.d"),
@@ -28,14 +28,14 @@ pub fn write(mut command: Command, share: &Path) -> io::Result<()> {
         fs::create_dir_all(&folder)?;
         let script = generate_to(shell, &mut command, &name, &folder)?;
         if shell == Shell::Bash {
-            // It is loaded by the name of the command.
+            // Bash looks up the script by the name of the command.
             fs::rename(script, folder.join(&name))?;
         }
     }
     Ok(())
 }
 
-/// Returns the command without its subcommands `help`, of which each would have a page for every other command.
+/// Returns the command without its `help` subcommands, each of which would generate a page for every other command.
 fn without_help(command: Command) -> Command {
     command.disable_help_subcommand(true).mut_subcommands(without_help)
 }

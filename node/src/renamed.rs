@@ -1,4 +1,4 @@
-//! Names of earlier releases, each with its present one.
+//! Aliases that map names from earlier releases to the current names.
 
 pub(crate) mod config {
     pub(crate) mod gateway {

@@ -1,4 +1,4 @@
-//! The roles in which the program `banyan` runs, each of which assembles its parts.
+//! The roles that the `banyan` binary can run. Each module assembles the parts of its role.
 
 pub mod demo;
 pub mod dev;

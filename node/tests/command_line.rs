@@ -1,4 +1,4 @@
-//! Output of the program for people who type a command, also where no terminal is: in a pipe, over ssh, in a job.
+//! Tests of the output of interactive commands, including without a terminal: in a pipe, over ssh or in a job.
 
 #![allow(clippy::unwrap_used)]
 
@@ -10,7 +10,7 @@ use std::{
 
 fn banyan(words: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_banyan"));
-    // A profile of the user who runs the tests must not apply.
+    // Ignore any profile of the user who runs the tests.
     command.args(words).env("BANYAN_PROFILE", "").env_remove("RUST_LOG").stdin(Stdio::null());
     command
 }
@@ -20,7 +20,7 @@ fn stderr(output: &Output) -> String {
 }
 
 #[test]
-fn a_command_that_fails_says_why_in_a_sentence() {
+fn a_failed_command_prints_a_readable_error() {
     let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("kek"), "").unwrap();
@@ -36,13 +36,13 @@ fn a_command_that_fails_says_why_in_a_sentence() {
             3,
             format!("error: {free} is not reachable: Connection refused"),
         ),
-        (&["certs", folder], 1, format!("error: {folder}/kek exists: choose another folder")),
+        (&["certs", folder], 1, format!("error: {folder}/kek already exists; choose another directory")),
         (
             &["dev", "--listen", &taken],
             1,
             format!("error: {taken} is in use: choose another port with --listen"),
         ),
-        (&["demo", "--url", "nowhere"], 1, "error: not the address of an sclBase".to_owned()),
+        (&["demo", "--url", "nowhere"], 1, "error: invalid URL \"nowhere\"; expected the URL of an sclBase".to_owned()),
         (&["node", "--check", "--config", settings], 1, format!("error: {settings}:1: invalid type")),
     ] {
         let ended = banyan(words).output().unwrap();
@@ -52,7 +52,7 @@ fn a_command_that_fails_says_why_in_a_sentence() {
 }
 
 #[test]
-fn a_disk_that_is_too_full_for_a_trial_is_refused_with_the_way_out() {
+fn dev_rejects_a_full_disk_and_suggests_a_remedy() {
     let disk = tempfile::tempdir().unwrap();
     let script =
         "mount -t tmpfs -o size=48m tmpfs \"$1\" && exec \"$0\" dev --listen 127.0.0.1:0 --data \"$1/data\"";
@@ -65,12 +65,12 @@ fn a_disk_that_is_too_full_for_a_trial_is_refused_with_the_way_out() {
     if ["unshare: ", "mount: "].iter().any(|program| said.starts_with(program)) {
         return banyan_testkit::skip::report("mount", said.trim());
     }
-    let way_out = "64 MiB are needed: make room, or choose a folder on another disk with --data";
+    let way_out = "64 MiB are required: free up space, or choose a directory on another disk with --data";
     assert!(said.starts_with("error: ") && said.contains(way_out), "{said}");
 }
 
 #[test]
-fn a_reader_that_has_gone_is_no_failure() {
+fn a_closed_output_pipe_is_not_an_error() {
     for words in [&["completions", "zsh"][..], &["node", "--print-config"]] {
         let mut running = banyan(words).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         drop(running.stdout.take());
@@ -80,7 +80,7 @@ fn a_reader_that_has_gone_is_no_failure() {
 }
 
 #[test]
-fn words_of_other_servers_lead_to_the_right_command() {
+fn subcommands_of_other_servers_suggest_the_right_command() {
     for (word, expected) in [("serve", "`banyan dev`"), ("status", "`banyan ctl status`")] {
         let said = stderr(&banyan(&[word]).output().unwrap());
         assert!(said.contains(expected) && !said.contains("secrets"), "{said}");
@@ -96,21 +96,21 @@ fn an_edge_is_a_subcommand_with_the_options_and_settings_of_banyan_edge() {
         let Output { status, stdout, stderr } = checked.unwrap();
         (status.code(), String::from_utf8(stdout).unwrap(), String::from_utf8(stderr).unwrap())
     };
-    assert_eq!(check("2"), (Some(0), "settings are sound\n".to_owned(), String::new()));
+    assert_eq!(check("2"), (Some(0), "settings are valid\n".to_owned(), String::new()));
     let error = "error: worker_threads: must be at most 1024\n".to_owned();
     assert_eq!(check("2000"), (Some(1), String::new(), error));
 
-    // Neither run opens a port: there is no listener in the settings.
+    // Neither run opens a port, because the settings have no listener.
     for words in [["--log-json", "edge"], ["edge", "--log-json"]] {
         let ended = banyan(&words).output().unwrap();
         let line = stderr(&ended);
         assert_eq!(ended.status.code(), Some(1), "{line}");
-        assert!(line.starts_with('{') && line.contains("banyan-edge ends"), "{line}");
+        assert!(line.starts_with('{') && line.contains("banyan-edge exiting"), "{line}");
     }
 }
 
 #[test]
-fn the_manual_page_of_an_edge_is_for_its_own_program_and_for_the_subcommand() {
+fn the_edge_man_page_covers_both_the_binary_and_the_subcommand() {
     let share = tempfile::tempdir().unwrap();
     let written = banyan(&["manual", share.path().to_str().unwrap()]).output().unwrap();
     assert!(written.status.success(), "{}", stderr(&written));
@@ -123,12 +123,12 @@ fn the_manual_page_of_an_edge_is_for_its_own_program_and_for_the_subcommand() {
 }
 
 #[test]
-fn a_variable_that_names_no_setting_is_reported_once_and_ignored() {
+fn an_unknown_environment_variable_is_reported_once_and_ignored() {
     let words =
         ["node", "--check", "--plaintext", "--data=d", "--listen=127.0.0.1:1", "--founder=127.0.0.1:1"];
     let checked = banyan(&words).env("BANYAN_NODE_NAME", "n1").output().unwrap();
     assert!(checked.status.success(), "{}", stderr(&checked));
-    assert_eq!(String::from_utf8_lossy(&checked.stdout), "settings are sound\n");
+    assert_eq!(String::from_utf8_lossy(&checked.stdout), "settings are valid\n");
     let said = stderr(&checked);
     assert_eq!(said.matches("BANYAN_NODE_NAME").count(), 1, "{said}");
     let refused = banyan(&words).env("BANYAN_NODE_SHARDS", "many").output().unwrap();

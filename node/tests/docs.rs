@@ -1,5 +1,5 @@
-//! Tests of the documentation: links resolve, the manual uses the usual terms, pages and sections that comments name exist,
-//! and every ERROR log message has an entry in docs/errors.
+//! Tests of the documentation: links resolve, the manual uses the usual terms, the pages and sections that comments
+//! cite exist, and every ERROR log message has an entry in docs/errors.
 
 use std::{
     fs,
@@ -7,20 +7,21 @@ use std::{
 };
 
 fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("node stands in the workspace").to_owned()
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("node has a parent directory").to_owned()
 }
 
 fn read(file: &Path) -> String {
     fs::read_to_string(file).unwrap_or_else(|e| panic!("{}: {e}", file.display()))
 }
 
-/// Adds the files with this extension below a folder, without build results, installed packages and hidden folders.
+/// Collects the files with this extension below a directory, skipping build output, installed packages and hidden
+/// directories.
 fn files(folder: &Path, extension: &str, into: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(folder).unwrap_or_else(|e| panic!("{}: {e}", folder.display())) {
         let path = entry.expect("readable").path();
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         if path.is_dir() {
-            // sled is upstream's text (decision 52).
+            // sled is vendored upstream code (decision 52).
             if !["target", "node_modules", "sled"].contains(&name.as_str()) && !name.starts_with('.') {
                 files(&path, extension, into);
             }
@@ -44,7 +45,7 @@ fn prose(page: &str) -> String {
     page.split("```").step_by(2).collect::<Vec<_>>().join("\n")
 }
 
-/// The anchor of a heading, as the usual renderers make it.
+/// Returns the anchor that common Markdown renderers generate for a heading.
 fn anchor(heading: &str) -> String {
     let kept = heading.trim().to_lowercase();
     let kept = kept.chars().filter(|c| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_'));
@@ -61,7 +62,7 @@ fn anchors(page: &str) -> Vec<String> {
 }
 
 #[test]
-fn links_lead_somewhere() {
+fn links_resolve() {
     let mut wrong = Vec::new();
     for page in pages() {
         let text = read(&page);
@@ -73,7 +74,7 @@ fn links_lead_somewhere() {
             let (file, fragment) = link.split_once('#').unwrap_or((link, ""));
             let target = match file {
                 "" => page.clone(),
-                file => page.parent().expect("a page stands in a folder").join(file),
+                file => page.parent().expect("a page has a parent directory").join(file),
             };
             let found = target.exists()
                 && (fragment.is_empty() || anchors(&read(&target)).iter().any(|anchor| anchor == fragment));
@@ -86,9 +87,9 @@ fn links_lead_somewhere() {
 }
 
 #[test]
-fn files_that_are_named_are_there() {
+fn referenced_files_exist() {
     let tops = ["node/", "docs/", "proto/", "cluster-tests/", ".ci/"];
-    // Tools that a program installs for itself are missing before its first run.
+    // Tools that a script installs on demand are missing before its first run.
     let made = |path: &str| path.split('/').any(|part| part == ".tools");
     let mut wrong = Vec::new();
     for page in pages() {
@@ -136,7 +137,7 @@ fn unusual_words_are_found_only_outside_of_code() {
     assert_eq!(unusual_words(page), [("time limit", "timeout")]);
 }
 
-/// The messages of `error!(...)` in a source, the last string literal of each.
+/// Returns the messages of the `error!(...)` calls in a source file: the last string literal of each call.
 fn error_messages(source: &str) -> Vec<String> {
     let production = source.split("#[cfg(test)]").next().unwrap_or_default();
     let code: Vec<&str> = production.lines().filter(|line| !line.trim_start().starts_with("//")).collect();
@@ -151,7 +152,7 @@ fn error_messages(source: &str) -> Vec<String> {
         .collect()
 }
 
-/// Position behind the closing parenthesis of a macro call. Parentheses in strings do not count.
+/// Returns the position after the closing parenthesis of a macro call. Parentheses in strings are ignored.
 fn end_of_call(call: &str) -> usize {
     let mut depth = 0_usize;
     let mut quoted = false;
@@ -175,7 +176,7 @@ fn end_of_call(call: &str) -> usize {
 }
 
 #[test]
-fn every_error_line_has_its_entry() {
+fn every_error_log_message_is_documented() {
     let entries: String = read(&root().join("docs/errors/README.md"))
         .lines()
         .filter(|line| line.starts_with("###"))
@@ -198,7 +199,7 @@ fn every_error_line_has_its_entry() {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    assert!(messages > 5, "the sources were not found, or are written in another way");
+    assert!(messages > 5, "too few messages: the sources were not found, or their format has changed");
 }
 
 #[test]
@@ -218,8 +219,8 @@ fn messages_are_found_in_calls_of_every_form() {
     assert_eq!(error_messages(source), ["one (of them) failed", "two", "three"]);
 }
 
-/// Text of the comments in a file, a block of neighbouring lines each, with its first line's number.
-/// Files other than Rust have their comments after `#`; of a CSV file everything counts, for its notes are fields.
+/// Returns the comments in a file as blocks of adjacent lines, each with the number of its first line. In files other
+/// than Rust, comments follow `#`. In a CSV file every line counts, because its notes are fields.
 fn comments(extension: &str, text: &str) -> Vec<(usize, String)> {
     let mark = match extension {
         "rs" => "//",
@@ -242,7 +243,8 @@ fn comments(extension: &str, text: &str) -> Vec<(usize, String)> {
     blocks
 }
 
-/// The comment in a line. Its mark begins the line or stands after a space, which a URL's `//` does not.
+/// Returns the comment in a line. The marker must start the line or follow whitespace, which excludes the `//` in a
+/// URL.
 fn comment<'a>(line: &'a str, mark: &str) -> Option<&'a str> {
     let (at, _) = line
         .match_indices(mark)
@@ -250,8 +252,8 @@ fn comment<'a>(line: &'a str, mark: &str) -> Option<&'a str> {
     Some(line[at..].trim_start_matches(['/', '!', '#']).trim())
 }
 
-/// Lists the pages, sections and readings that a comment names and that do not exist. `page` returns the text of a page
-/// by its path from the top folder.
+/// Lists the pages, sections and interpretations of the standard that a comment cites but that do not exist. `page`
+/// returns the text of a page, given its path from the repository root.
 fn wrong_references(comment: &str, page: &dyn Fn(&str) -> Option<String>) -> Vec<String> {
     let mut wrong = Vec::new();
     let mut named = Vec::new();
@@ -260,7 +262,7 @@ fn wrong_references(comment: &str, page: &dyn Fn(&str) -> Option<String>) -> Vec
         let Some((path, _)) = word.split_once(".md") else { continue };
         let path = format!("{}.md", path.trim_start_matches(|c: char| !c.is_alphanumeric() && c != '.'));
         let Some(text) = page(&path) else {
-            wrong.push(format!("{path} is not there"));
+            wrong.push(format!("{path} does not exist"));
             continue;
         };
         let section =
@@ -275,20 +277,20 @@ fn wrong_references(comment: &str, page: &dyn Fn(&str) -> Option<String>) -> Vec
     }
     for reading in words.iter().filter_map(|word| reading(word)) {
         if !named.iter().any(|text| has_reading(text, reading)) {
-            wrong.push(format!("{reading} is in no page that the comment names"));
+            wrong.push(format!("{reading} is not in any page that the comment cites"));
         }
     }
     wrong
 }
 
-/// The number of a reading, without the punctuation around it.
+/// Returns the identifier of an interpretation of the standard, without the surrounding punctuation.
 fn reading(word: &str) -> Option<&str> {
     let word = word.trim_matches(|c: char| !c.is_alphanumeric());
     let digits = word.strip_prefix("D-")?;
     (!digits.is_empty() && digits.chars().all(|c| c.is_ascii_digit())).then_some(word)
 }
 
-/// True if a page has a heading with this number, or the list below a heading has this step: 11.6 is step 6 of 11.
+/// Returns true if a page has a heading with this number, or the list below a heading has this step: 11.6 is step 6 of 11.
 fn has_section(page: &str, number: &str) -> bool {
     let numbered = |line: &str, number: &str| {
         let heading = line.trim_start_matches('#').trim_start();
@@ -303,13 +305,13 @@ fn has_section(page: &str, number: &str) -> bool {
     below.take_while(|line| !line.starts_with('#')).any(|line| line.starts_with(&format!("{step}. ")))
 }
 
-/// True if a page has this reading in a table, or a link to it.
+/// Returns true if a page lists this interpretation in a table, or links to it.
 fn has_reading(page: &str, reading: &str) -> bool {
     page.contains(&format!("| {reading} |")) || page.contains(&format!("[{reading}]("))
 }
 
 #[test]
-fn pages_that_comments_name_are_there() {
+fn pages_cited_in_comments_exist() {
     let page = |path: &str| fs::read_to_string(root().join(path)).ok();
     let mut wrong = Vec::new();
     for extension in ["rs", "toml", "sh", "py", "csv"] {
@@ -323,11 +325,11 @@ fn pages_that_comments_name_are_there() {
             }
         }
     }
-    assert!(wrong.is_empty(), "{} references lead nowhere:\n{}", wrong.len(), wrong.join("\n"));
+    assert!(wrong.is_empty(), "{} broken references:\n{}", wrong.len(), wrong.join("\n"));
 }
 
 #[test]
-fn references_that_lead_nowhere_are_found() {
+fn broken_references_are_detected() {
     let page = |path: &str| {
         let text = "## 8. Notify\n\n### 8.3 Contents\n1. One\n2. Two\n\n| D-12 | full update | removes |\n";
         (path == "docs/standard/procedures.md").then(|| text.to_owned())
@@ -344,9 +346,9 @@ fn references_that_lead_nowhere_are_found() {
         check("docs/standard/procedures.md 8.3.3"),
         "docs/standard/procedures.md has no section 8.3.3"
     );
-    assert_eq!(check("docs/standard/procedures.md D-13"), "D-13 is in no page that the comment names");
-    assert_eq!(check("kept (D-12)"), "D-12 is in no page that the comment names");
-    assert_eq!(check("(procedures.md 8.3)"), "procedures.md is not there");
+    assert_eq!(check("docs/standard/procedures.md D-13"), "D-13 is not in any page that the comment cites");
+    assert_eq!(check("kept (D-12)"), "D-12 is not in any page that the comment cites");
+    assert_eq!(check("(procedures.md 8.3)"), "procedures.md does not exist");
 }
 
 #[test]

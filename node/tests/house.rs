@@ -1,5 +1,6 @@
-//! Rules for dependencies, as a test: crates may depend only on those in the first table, modules of the node only on
-//! those in the second, and a third-party library may be used only in its own crates.
+//! Architecture tests for the dependency rules: a crate may depend only on the crates listed in `CRATES`, a module of
+//! the node only on the modules listed in `ROOMS`, and a restricted third-party library may be used only in the crates
+//! listed in `FOREIGN`.
 //!
 //! New dependencies between crates or modules are rare: write a decision record, then change the table here.
 
@@ -10,7 +11,7 @@ use std::{
     process::Command,
 };
 
-/// Folder of each crate, with the crates of this workspace that it may use (`cluster-tests` may use all; no crate may
+/// The directory of each crate, with the workspace crates that it may use (`cluster-tests` may use all; no crate may
 /// use it).
 const CRATES: &[(&str, &str)] = &[
     ("node/crates/model", ""),
@@ -23,17 +24,17 @@ const CRATES: &[(&str, &str)] = &[
     ("node/crates/codec", "model"),
     ("node/crates/backup", "model"),
     ("node/crates/client", "model proto metrics program trace"),
-    // Of the model only the ids of nodes.
+    // Uses only the node ids from the model.
     ("node/crates/raft", "storage proto model"),
     ("node/crates/net", "metrics model"),
     ("node/crates/http", "net codec model program"),
     ("node/crates/console", "http net client model program proto"),
     ("node/crates/ctl", "http net backup client model program proto"),
     ("node/crates/data", "http net codec model program"),
-    // It uses nothing of the edge.
+    // Uses none of the edge crates.
     ("node/crates/member", "http net raft storage backup client codec metrics model program proto trace"),
     ("node/crates/edge-core", "http net console client codec management metrics model program proto trace"),
-    // Protocols do not know each other, except that LwM2M runs over CoAP.
+    // The protocol crates are independent of each other, except that LwM2M runs over CoAP.
     ("node/crates/mqtt", "edge-core http net client codec metrics model program proto"),
     ("node/crates/coap", "edge-core http net client management metrics model program proto"),
     ("node/crates/onem2m", "edge-core http net client codec metrics model program proto trace"),
@@ -48,7 +49,7 @@ const CRATES: &[(&str, &str)] = &[
     ("node/crates/testkit", ""),
 ];
 
-/// Restricted third-party libraries, with the folders of the crates that may use them.
+/// Restricted third-party libraries, with the directories of the crates that may use them.
 const FOREIGN: &[(&str, &[&str])] = &[
     ("sled", &["node/crates/storage"]),
     ("raft-engine", &["node/crates/storage"]),
@@ -79,7 +80,7 @@ const FOREIGN: &[(&str, &[&str])] = &[
             // Task-local storage for the current trace step.
             "node/crates/trace",
             "node/crates/testkit",
-            // Its signals.
+            // Only its signal handling.
             "node/crates/program",
             "node/crates/net",
             "node/crates/http",
@@ -100,8 +101,8 @@ const FOREIGN: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// Top-level modules of `member` and of the program, each with the modules that it may use. All may use `config`, `clock`, `task` and
-/// `telemetry`.
+/// Top-level modules of `member` and of the binary, each with the modules that it may use. All may use `config`,
+/// `clock`, `task` and `telemetry`.
 const ROOMS: &[(&str, &[&str])] = &[
     (
         "config",
@@ -144,8 +145,8 @@ const NAMES: &[(&str, &[&str])] = &[
     ("sled::", &[]),
 ];
 
-/// Files that read the wall clock themselves, because their library takes a `SystemTime`, or because their crate uses no
-/// other. All others use `banyan_program::clock`.
+/// Files that read the wall clock directly, because their library takes a `SystemTime`, or because their crate has no
+/// workspace dependencies. All others use `banyan_program::clock`.
 const CLOCKS: &[&str] = &[
     "node/crates/metrics/src/program.rs",
     "node/crates/net/src/plain_answer.rs",
@@ -156,7 +157,7 @@ const CLOCKS: &[&str] = &[
 const OPEN_TO_ALL: &[&str] = &["config", "renamed", "clock", "task", "telemetry"];
 
 fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("node stands in the workspace").to_owned()
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("node has a parent directory").to_owned()
 }
 
 /// Returns the names in the `[dependencies]` of a manifest.
@@ -171,7 +172,7 @@ fn dependencies(folder: &str) -> BTreeSet<String> {
 }
 
 #[test]
-fn crates_depend_only_on_what_the_house_allows() {
+fn crates_have_only_allowed_dependencies() {
     let mut wrong = Vec::new();
     for (folder, allowed) in CRATES {
         for name in dependencies(folder) {
@@ -185,7 +186,7 @@ fn crates_depend_only_on_what_the_house_allows() {
 }
 
 #[test]
-fn every_member_stands_in_the_table() {
+fn every_workspace_member_is_listed() {
     let mut members: Vec<String> = fs::read_dir(root().join("node/crates"))
         .expect("node/crates is there")
         .map(|e| format!("node/crates/{}", e.expect("readable").file_name().to_string_lossy()))
@@ -197,28 +198,29 @@ fn every_member_stands_in_the_table() {
 }
 
 #[test]
-fn foreign_libraries_stay_in_their_room() {
+fn restricted_libraries_are_used_only_in_their_crates() {
     let mut wrong = Vec::new();
     for (library, rooms) in FOREIGN {
         for (folder, _) in CRATES {
             if dependencies(folder).contains(*library) && !rooms.contains(folder) {
-                wrong.push(format!("{folder} must not name {library}"));
+                wrong.push(format!("{folder} must not depend on {library}"));
             }
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-/// `cargo run` and `cargo test --workspace` share what they compile only if each dependency has the same features in both.
+/// `cargo run` and `cargo test --workspace` share build artifacts only if each dependency has the same features in
+/// both.
 #[test]
-fn dependencies_have_the_same_features_in_programs_and_tests() {
+fn dependencies_have_the_same_features_in_binaries_and_tests() {
     let programs = features(&["--edges", "normal"]);
     let tests = features(&["--edges", "normal,dev", "--workspace"]);
     let different: Vec<&str> = programs.difference(&tests).map(String::as_str).collect();
     assert!(
         different.is_empty(),
-        "tests need more features of these, and compile everything above them again (`cargo tree --workspace --edges \
-         features --invert <name>` shows who): {}",
+        "tests enable more features of these packages, so their dependents are compiled twice (`cargo tree --workspace \
+         --edges features --invert <name>` shows why): {}",
         different.join("\n")
     );
 }
@@ -234,11 +236,11 @@ fn features(selection: &[&str]) -> BTreeSet<String> {
         .expect("cargo can be run");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let text = String::from_utf8(output.stdout).expect("cargo writes UTF-8");
-    // A star marks what stands further up.
+    // An asterisk marks a package that was already listed.
     text.lines().map(|line| line.trim_end_matches(" (*)").trim_end().to_owned()).collect()
 }
 
-/// Adds all source files below a folder.
+/// Collects all source files below a directory.
 fn walk(folder: &Path, into: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(folder).unwrap_or_else(|e| panic!("{}: {e}", folder.display())) {
         let path = entry.expect("readable").path();
@@ -250,7 +252,7 @@ fn walk(folder: &Path, into: &mut Vec<PathBuf>) {
     }
 }
 
-/// Returns every source file of `member` and of the program: its top-level module, its path and its text.
+/// Returns every source file of `member` and of the binary: its top-level module, its path and its text.
 fn sources() -> Vec<(String, PathBuf, String)> {
     ["node/src", "node/crates/member/src"].into_iter().flat_map(|src| sources_in(root().join(src))).collect()
 }
@@ -287,14 +289,14 @@ fn production_code(text: &str) -> String {
     code
 }
 
-/// Returns the paths that production code names. A `use` tree gives the full path of each of its names:
+/// Returns the paths that production code references. A `use` tree gives the full path of each of its names:
 /// `use a::{b, c::*}` gives `a::b` and `a::c::*`.
 fn paths(text: &str) -> BTreeSet<String> {
     let code = production_code(text);
     let mut rest = code.trim_start();
     let mut paths = BTreeSet::new();
     let mut path = String::new();
-    // What stands before each open brace of a `use` tree.
+    // The prefix before each open brace of a `use` tree.
     let mut prefixes: Vec<String> = Vec::new();
     while let Some(first) = rest.chars().next() {
         let word = rest.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(rest.len());
@@ -326,11 +328,11 @@ fn paths(text: &str) -> BTreeSet<String> {
     paths
 }
 
-/// Returns the paths in a file of `room` that lead to rooms which it may not use.
+/// Returns the paths in a file of the top-level module `room` that refer to modules which it may not use.
 fn forbidden_paths(room: &str, allowed: &[&str], text: &str) -> Vec<String> {
     let is_forbidden = |path: &String| {
         let Some(path) = path.strip_prefix("crate::") else { return false };
-        // The aliases for a room in `renamed` count as a part of that room.
+        // The aliases for a module in `renamed` count as part of that module.
         let other = path.strip_prefix("renamed::").unwrap_or(path).split("::").next().unwrap_or_default();
         let is_open = other == room || allowed.contains(&other) || OPEN_TO_ALL.contains(&other);
         !is_open && ROOMS.iter().any(|(name, _)| *name == other)
@@ -339,14 +341,14 @@ fn forbidden_paths(room: &str, allowed: &[&str], text: &str) -> Vec<String> {
 }
 
 #[test]
-fn rooms_use_only_what_the_house_allows() {
+fn modules_have_only_allowed_dependencies() {
     let mut wrong = Vec::new();
     for (room, file, text) in sources() {
         if matches!(room.as_str(), "main" | "lib") {
             continue;
         }
         let Some((_, allowed)) = ROOMS.iter().find(|(name, _)| *name == room) else {
-            wrong.push(format!("{}: room {room} is not in ROOMS", file.display()));
+            wrong.push(format!("{}: module {room} is not in `ROOMS`", file.display()));
             continue;
         };
         for path in forbidden_paths(&room, allowed, &text) {
@@ -374,7 +376,7 @@ use crate::{
 }
 
 #[test]
-fn only_the_item_for_tests_may_use_another_room() {
+fn only_test_items_are_exempt_from_the_module_rules() {
     let text = "
 #[cfg(test)]
 use crate::{
@@ -405,13 +407,13 @@ pub use crate::renamed::admin::*;
 }
 
 #[test]
-fn names_stay_in_their_room() {
+fn restricted_paths_are_used_only_in_their_modules() {
     let mut wrong = Vec::new();
     for (room, file, text) in sources() {
         let paths = paths(&text);
         for (name, rooms) in NAMES.iter().filter(|(_, rooms)| !rooms.contains(&room.as_str())) {
             for path in paths.iter().filter(|path| path.starts_with(name)) {
-                wrong.push(format!("{}: {name} belongs to {rooms:?}: {path}", file.display()));
+                wrong.push(format!("{}: {name} may be used only in {rooms:?}: {path}", file.display()));
             }
         }
     }
@@ -419,7 +421,7 @@ fn names_stay_in_their_room() {
 }
 
 #[test]
-fn one_place_reads_the_wall_clock() {
+fn only_the_listed_files_read_the_wall_clock() {
     let mut files = Vec::new();
     for (folder, _) in CRATES {
         walk(&root().join(folder).join("src"), &mut files);
@@ -436,7 +438,7 @@ fn no_module_files_named_mod() {
     for (_, file, _) in sources() {
         assert!(
             file.file_name().is_some_and(|name| name != "mod.rs"),
-            "{} should stand beside its folder",
+            "{} should be named after its directory and placed next to it",
             file.display()
         );
     }

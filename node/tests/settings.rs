@@ -1,7 +1,7 @@
-//! Tests that settings are the same everywhere: in the code, in docs/configuration.md and in the chart's schema.
+//! Tests that the settings are consistent between the code, docs/configuration.md and the chart's schema.
 //!
 //! `BANYAN_GOLDEN=rewrite cargo test -p banyan --test settings` writes the sections of node.toml into the schema. The
-//! rest of the schema follows from the documentation: `helm/check --bless` writes all of it.
+//! rest of the schema is derived from the documentation: `helm/check --bless` writes all of it.
 
 use banyan::config::{
     Config, Delivery, Placement, PolicySettings, Raft, Request, SectionKey, Storage, Subtree, ValueType,
@@ -17,7 +17,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Sections of node.toml whose keys are data.
+/// Sections of node.toml whose keys are available as `SectionKey` tables.
 const SECTIONS: &[(&str, &[SectionKey])] = &[
     ("raft", Raft::KEYS),
     ("placement", Placement::KEYS),
@@ -29,15 +29,15 @@ const SECTIONS: &[(&str, &[SectionKey])] = &[
 ];
 
 fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("node stands in the workspace").to_owned()
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("node has a parent directory").to_owned()
 }
 
 fn read(file: &str) -> String {
     fs::read_to_string(root().join(file)).unwrap_or_else(|error| panic!("{file}: {error}"))
 }
 
-/// Adds the settings below a table, or the setting itself if it is no table. The parser lists the keys of a table when
-/// it meets an unknown one.
+/// Collects the settings below a table, or the setting itself if it is not a table. Relies on the parser listing a
+/// table's keys when it encounters an unknown key.
 fn add_settings<T: DeserializeOwned + Debug>(name: &str, into: &mut Vec<String>) {
     const UNKNOWN: &str = "no_such_key = 1";
     let as_table = match name {
@@ -57,8 +57,8 @@ fn add_settings<T: DeserializeOwned + Debug>(name: &str, into: &mut Vec<String>)
     }
 }
 
-/// Returns the names and defaults in the tables below a heading of docs/configuration.md. The default is in the last
-/// column but one; a row may describe several settings.
+/// Returns the names and defaults in the tables below a heading of docs/configuration.md. The default is in the
+/// second-to-last column; a row may describe several settings.
 fn documented(heading: &str) -> Vec<(String, String)> {
     let page = read("docs/configuration.md");
     let (_, part) = page.split_once(&format!("\n## {heading}\n")).expect("a heading for each program");
@@ -84,8 +84,8 @@ fn documented(heading: &str) -> Vec<(String, String)> {
     rows
 }
 
-/// Returns a documented default (`10,000`, `8 MiB`, `` `/m2m` ``) as a settings file has it; `None` if it is described
-/// in words.
+/// Converts a documented default (`10,000`, `8 MiB`, `` `/m2m` ``) to its TOML form; `None` if it is described in
+/// words.
 fn literal(default: &str) -> Option<String> {
     let text = default.trim_matches('`');
     let (digits, unit) = text.split_once(' ').unwrap_or((text, ""));
@@ -97,16 +97,16 @@ fn literal(default: &str) -> Option<String> {
     let is_code = default.len() == text.len() + 2;
     match text {
         "true" | "false" => Some(text.to_owned()),
-        // Already written as in a file: text in quotes, or a list.
+        // Already in TOML form: a quoted string or a list.
         _ if text.starts_with(['"', '[']) => Some(text.to_owned()),
         _ if is_code && !text.contains('`') => Some(format!("{text:?}")),
         _ => None,
     }
 }
 
-/// Checks that the tables below a heading have a row for each setting and no other, in the order of the code, and that
-/// each documented default is the one of the code. `elsewhere`: tables that are not described below this heading.
-/// `effect` returns the settings that result from a line about the named one.
+/// Checks that the tables below a heading have exactly one row for each setting, in the order of the code, and that
+/// each documented default matches the code. `elsewhere` lists the tables that are not described below this heading.
+/// `effect` returns the settings that result from a line that sets the named setting.
 fn check<T: DeserializeOwned + Default + Debug>(
     heading: &str,
     elsewhere: &[&str],
@@ -127,7 +127,7 @@ fn check<T: DeserializeOwned + Default + Debug>(
 
     let unset = format!("{:?}", T::default());
     for (name, default) in &rows {
-        // `listen` as the default of `advertise` is no text but another setting.
+        // `listen` as the default of `advertise` refers to another setting and is not a literal.
         let written =
             literal(default).filter(|_| !names.iter().any(|other| other == default.trim_matches('`')));
         if let Some(value) = written {
@@ -152,11 +152,11 @@ fn parse<T: DeserializeOwned>(text: &str) -> T {
 fn a_node_has_the_documented_settings() {
     const SOUND: &str =
         "data = \"d\"\nlisten = \"127.0.0.1:7000\"\nfounders = [\"127.0.0.1:7000\"]\nplaintext = true\n";
-    // A sentence describes the files of `[tls]`.
+    // The files of `[tls]` are described in prose instead of a table.
     check::<Config>("Node", &["tls"], |name, line| {
         let is_in_section = SECTIONS.iter().any(|(section, _)| name.split('.').next() == Some(*section));
         if is_in_section {
-            // The default is in the module, so it shows only in the checked settings.
+            // The default is defined in the module, so it appears only in the validated settings.
             let checked = parse::<Config>(&format!("{SOUND}{line}")).check();
             format!("{:?}", checked.unwrap_or_else(|error| panic!("{line}: {error}")))
         } else {
@@ -167,7 +167,7 @@ fn a_node_has_the_documented_settings() {
 
 #[test]
 fn a_gateway_has_the_documented_settings() {
-    // As for a node and for an edge.
+    // These tables are documented for the node and the edge.
     let elsewhere = ["policy", "storage", "credentials", "coap", "coap.keys", "coap.plain"];
     check::<gateway::Config>("banyan gateway", &elsewhere, |_, line| {
         format!("{:?}", parse::<gateway::Config>(line))
@@ -181,7 +181,7 @@ fn an_edge_has_the_documented_settings() {
     });
 }
 
-/// Checks that each setting below a heading that counts bytes or time takes text with a unit.
+/// Checks that each size or duration setting below a heading accepts a string with a unit.
 fn check_units<T: DeserializeOwned + Debug>(heading: &str) {
     let mut checked = 0;
     for (name, default) in documented(heading) {
@@ -203,7 +203,7 @@ fn check_units<T: DeserializeOwned + Debug>(heading: &str) {
 }
 
 #[test]
-fn sizes_and_times_take_units() {
+fn sizes_and_durations_accept_units() {
     check_units::<Config>("Node");
     check_units::<gateway::Config>("banyan gateway");
     check_units::<banyan_edge::Config>("banyan edge");
@@ -232,7 +232,7 @@ fn check_printed<T: DeserializeOwned + Debug>(file: &str) {
             printed.push(format!("{table}{name}"));
         }
     }
-    // The settings of a list's entries stand in the line of the list.
+    // The settings of a list's entries are covered by the list's own line.
     let is_printed = |name: &String| {
         printed.contains(name)
             || name.rsplit_once('.').is_some_and(|(list, _)| printed.iter().any(|line| line == list))
@@ -242,7 +242,7 @@ fn check_printed<T: DeserializeOwned + Debug>(file: &str) {
 }
 
 #[test]
-fn the_printed_settings_are_those_in_force() {
+fn the_printed_settings_are_the_effective_ones() {
     const SOUND: &str = "data = \"d\"\nlisten = \"127.0.0.1:7000\"\nfounders = [\"127.0.0.1:7000\"]\nplaintext = true\n\
         raft.heartbeat_ms = 150\npolicy.announce_all = true\n";
     let node: Config = parse(SOUND);
@@ -319,7 +319,7 @@ fn section_schema(keys: &[SectionKey]) -> String {
 fn the_charts_schema_has_the_sections_of_the_code() {
     const FILE: &str = "helm/banyan/values.schema.json";
     let golden = read(FILE);
-    // `node.config` is the first of this name at this depth.
+    // `node.config` is the first key with this name at this depth.
     let (before, after) = golden.split_once("\n        \"config\": {\n").expect("node.config");
     let mut schema = after.to_owned();
     for (section, keys) in SECTIONS {
@@ -336,5 +336,5 @@ fn the_charts_schema_has_the_sections_of_the_code() {
         fs::write(root().join(FILE), &written).expect("the chart is writable");
         return;
     }
-    assert!(written == golden, "{FILE} is not what the code says: BANYAN_GOLDEN=rewrite writes it anew");
+    assert!(written == golden, "{FILE} does not match the code: regenerate it with BANYAN_GOLDEN=rewrite");
 }

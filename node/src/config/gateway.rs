@@ -1,11 +1,11 @@
-//! Settings of a gateway: TOML with these keys (docs/configuration.md lists all of them, which a test checks).
+//! Gateway settings, in TOML. docs/configuration.md lists all keys, and a test checks that list. An example:
 //!
 //! ```toml
 //! data = "/var/lib/banyan-gateway"
-//! listen = "127.0.0.1:8080"                     # dIa, of device applications
+//! listen = "127.0.0.1:8080"                     # dIa, for device applications
 //! scl_id = "gw-42"
-//! public_uri = "http://gw-42.example.com"       # what others call this SCL; need not resolve when it polls
-//! open = true                                   # or [[credentials]], as of an edge
+//! public_uri = "http://gw-42.example.com"       # this SCL's address; need not resolve if it polls
+//! open = true                                   # or [[credentials]], as for an edge
 //!
 //! [nscl]
 //! base = "http://nscl.example.com/m2m"
@@ -48,27 +48,29 @@ use std::{
 #[derive(Clone, Debug, Deserialize, Serialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct Config {
-    /// Folder for the gateway's data; created if it does not exist. Required.
+    /// Data directory of the gateway; created if it does not exist. Required.
     pub data: Option<PathBuf>,
-    /// Address for device applications (dIa) over plain HTTP: the loopback or the address of one interface. Required.
+    /// Address for device applications (dIa) over plain HTTP. Must be loopback or the address of a single interface.
+    /// Required.
     pub listen: Option<SocketAddr>,
     /// Address for liveness, readiness and metrics over HTTP. Default: none.
     pub admin: Option<SocketAddr>,
     /// SCL-ID. Required.
     pub scl_id: String,
-    /// Path of sclBase. Default `/m2m`. Only used when the data is new.
+    /// Path of sclBase. Default `/m2m`. Only used when the data directory is initialized.
     pub scl_base: String,
-    /// `http://host[:port]` under which others address this SCL. Required. Only used when the data is new.
+    /// `http://host[:port]` at which others address this SCL. Required. Only used when the data directory is
+    /// initialized.
     pub public_uri: String,
-    /// Further `host[:port]` values that address this SCL, besides those of `public_uri` and `listen`.
+    /// Additional `host[:port]` values that address this SCL, besides those in `public_uri` and `listen`.
     pub authorities: Vec<String>,
-    /// Edition of TS 102 921 for representations written on `listen`; either edition is read. Default 2.1.1.
+    /// Edition of TS 102 921 for the representations sent on `listen`; both editions are accepted. Default 2.1.1.
     pub edition: banyan_edge::config::Edition,
-    /// Trust `From` on `listen` without proof. Default false: `credentials` are required.
+    /// Trust `From` on `listen` without authentication. Default false: `credentials` are required.
     pub open: bool,
-    /// Announce resources of applications at the NSCL if no announceTo is given. Default false.
+    /// Announce application resources to the NSCL even if they have no announceTo. Default false.
     pub announce_all: bool,
-    /// Program that carries out management commands of this gateway. Default: none, so that it has no commands.
+    /// Executable that runs this gateway's management commands. Default: none, so the gateway offers no commands.
     pub management_program: Option<PathBuf>,
     /// Number of runtime threads. Default 0: one.
     pub worker_threads: usize,
@@ -78,17 +80,17 @@ pub struct Config {
     pub key: Option<RootKeySettings>,
     /// The device certificate that authenticates the bootstrap of a root key.
     pub device: Option<Device>,
-    /// The way in which the NSCL reaches this SCL.
+    /// How the NSCL reaches this SCL.
     pub reach: ReachSettings,
     /// The registration at the NSCL.
     pub registration: Registration,
     /// Credentials of entities on `listen`, as for an edge.
     pub credentials: Vec<banyan_edge::config::CredentialEntry>,
-    /// Listeners for CoAP on dIa, as for an edge.
+    /// CoAP listeners for dIa, as for an edge.
     pub coap: banyan_edge::config::Coap,
     /// Limits and defaults for resources, as for a node.
     pub policy: PolicySettings,
-    /// Settings for data on disk, as for a node; a gateway has smaller defaults.
+    /// Storage settings, as for a node; a gateway has smaller defaults.
     pub storage: Storage,
 }
 
@@ -96,14 +98,14 @@ pub struct Config {
 #[derive(Clone, Debug, Default, Deserialize, Serialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct Nscl {
-    /// URL of its sclBase. Required.
+    /// URL of the NSCL's sclBase. Required.
     pub base: String,
-    /// Its SCL-ID: the name of the local scl that represents it. Default: the host in `base`.
+    /// The NSCL's SCL-ID, which names the local scl that represents the NSCL. Default: the host in `base`.
     pub scl_id: String,
-    /// `host:port` of its edges in order of preference: their `mid.listen_psk`, or with `plaintext` their
+    /// `host:port` of the NSCL's edges in order of preference: their `mid.listen_psk`, or with `plaintext` their
     /// `mid.listen_plain`. Required.
     pub edges: Vec<String>,
-    /// `host:port` of an edge's `mid.listen_bootstrap`; the edge's certificate must be valid for this host. With
+    /// `host:port` of an edge's `mid.listen_bootstrap`; the edge's certificate must be valid for this host. Requires
     /// `[device]`.
     pub bootstrap: Option<String>,
     /// Connect to the edges without TLS, on a trusted access network. Default false.
@@ -118,7 +120,7 @@ pub struct RootKeySettings {
     pub node_id: String,
     /// securityKmrIndex. Required.
     pub index: u32,
-    /// File of Kmr, 64 hexadecimal digits. Required.
+    /// File that contains Kmr as 64 hexadecimal digits. Required.
     pub kmr_file: PathBuf,
     /// FQDN of the MAS that stores the key. Default: the host in `nscl.base`.
     pub mas: Option<String>,
@@ -132,16 +134,16 @@ pub struct Device {
     pub certificate: PathBuf,
     /// Private key. Required.
     pub key: PathBuf,
-    /// CAs that may have issued the MSBF's certificate. Required.
+    /// CAs that are trusted to issue the MSBF's certificate. Required.
     pub trusted: PathBuf,
 }
 
-/// The way in which the NSCL reaches this SCL; set one of them.
+/// How the NSCL reaches this SCL. Set exactly one option.
 #[derive(Clone, Debug, Default, Deserialize, Serialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct ReachSettings {
-    /// `http(s)://host[:port]` at which the NSCL calls this SCL. Needs `open`, because callers on that address are
-    /// trusted.
+    /// `http(s)://host[:port]` at which the NSCL connects to this SCL. Requires `open`, because requests to that
+    /// address are not authenticated.
     pub poc: Option<String>,
     /// Poll a communicationChannel at the NSCL, because the NSCL cannot connect to this SCL. Default false.
     pub polling: bool,
@@ -155,7 +157,7 @@ pub struct Registration {
     pub lifetime_ms: u64,
     /// searchStrings of this SCL at the NSCL. Default: none.
     pub search_strings: Vec<String>,
-    /// End the registration when the gateway stops. Default true.
+    /// Deregister when the gateway stops. Default true.
     pub deregister_on_stop: bool,
 }
 
@@ -193,7 +195,7 @@ impl Default for Config {
     }
 }
 
-/// Settings that were checked.
+/// Validated settings.
 #[derive(Clone, Debug)]
 #[allow(missing_docs)]
 pub struct ValidConfig {
@@ -208,7 +210,7 @@ pub struct ValidConfig {
     pub protection: Protection,
 }
 
-/// Protection of mId.
+/// How mId is secured.
 #[derive(Clone, Debug)]
 pub enum Protection {
     /// The access network is trusted.
@@ -233,7 +235,7 @@ impl Config {
         Ok(settings::read(file)?)
     }
 
-    /// Reads a TOML file and the environment variables that begin with `BANYAN_GATEWAY_`, which override it.
+    /// Reads a TOML file and the environment variables that start with `BANYAN_GATEWAY_`, which override it.
     ///
     /// # Errors
     /// [`ConfigError::Read`], [`ConfigError::Parse`].
@@ -241,8 +243,7 @@ impl Config {
         Ok(settings::load(Some(file), "BANYAN_GATEWAY_")?)
     }
 
-    /// Returns the settings as a settings file, with comments; defaults are comments, too, and secrets are
-    /// hidden.
+    /// Formats the settings as a commented settings file. Defaults are commented out, and secrets are redacted.
     ///
     /// # Errors
     /// [`ConfigError::Setting`]: a number is too large for TOML.
@@ -263,7 +264,7 @@ impl Config {
         file.map_err(|error| setting_error("a setting", &error.to_string()))
     }
 
-    /// Returns the settings for data on disk, with this program's defaults where they differ from a node's.
+    /// Returns the storage settings, with the gateway's defaults where they differ from a node's.
     fn storage(&self) -> Storage {
         Storage {
             overlay_bytes_max: self.storage.overlay_bytes_max.or(Some(32 * MIB)),
@@ -289,34 +290,34 @@ impl Config {
         let Some(data) = self.data.clone() else { return wrong("data", "must be set") };
         let Some(listen) = self.listen else { return wrong("listen", "must be set") };
         if listen.ip().is_unspecified() {
-            return wrong("listen", "plain HTTP: must be the loopback or the address of one interface");
+            return wrong("listen", "must be loopback or the address of a single interface, because it serves plain HTTP");
         }
         if self.scl_id.is_empty() || self.scl_id.contains('/') {
-            return wrong("scl_id", "must be set, without a slash");
+            return wrong("scl_id", "must be set, and must not contain a slash");
         }
         if self.management_program.as_ref().is_some_and(|program| !program.is_file()) {
-            return wrong("management_program", "there is no such file");
+            return wrong("management_program", "file not found");
         }
         if !self.scl_base.starts_with('/') || self.scl_base.len() < 2 || self.scl_base.ends_with('/') {
-            return wrong("scl_base", "must be a path that begins with a slash and does not end with one");
+            return wrong("scl_base", "must be a path that starts with a slash and does not end with one");
         }
         if !is_http_origin(&self.public_uri) {
             return wrong("public_uri", "must be http(s)://host[:port] with no path");
         }
         if self.open != self.credentials.is_empty() && (self.open || !self.coap.knows_peers()) {
-            return wrong("credentials", "either [[credentials]] or open = true, not both and not neither");
+            return wrong("credentials", "set exactly one of [[credentials]] and open = true");
         }
         let base = Uri::parse(&self.nscl.base).filter(|base| {
             let has_path = !base.path.is_empty() && !base.path.ends_with('/');
             matches!(base.scheme, "http" | "https") && !base.authority.is_empty() && has_path
         });
         let Some(base) = base else {
-            return wrong("nscl.base", "must be the absolute address of an sclBase");
+            return wrong("nscl.base", "must be the absolute URL of an sclBase");
         };
         let nscl_scheme = base.scheme.to_owned();
         let nscl_authority = base.authority.to_owned();
         if self.nscl.edges.is_empty() || self.nscl.edges.iter().any(|edge| !edge.contains(':')) {
-            return wrong("nscl.edges", "must name at least one edge, each as host:port");
+            return wrong("nscl.edges", "must list at least one edge, each as host:port");
         }
         let host = nscl_authority.split(':').next().unwrap_or_default();
         let protection = self.protection(host)?;
@@ -327,19 +328,19 @@ impl Config {
             (Some(_), false) if !self.open => {
                 return wrong(
                     "reach.poc",
-                    "needs open = true: who calls there is believed; or polling = true",
+                    "requires open = true, because its callers are not authenticated; otherwise use polling = true",
                 );
             }
             (Some(poc), false) => Reach::Poc(poc.clone()),
             (None, true) => Reach::Polling,
-            _ => return wrong("reach", "either poc or polling = true, not both and not neither"),
+            _ => return wrong("reach", "set exactly one of poc and polling = true"),
         };
         if self.registration.lifetime_ms < LIFETIME_MS_MIN {
             return wrong("registration.lifetime_ms", "must be at least 1000");
         }
         let nscl_id = if self.nscl.scl_id.is_empty() { host } else { &self.nscl.scl_id };
         if nscl_id == self.scl_id {
-            return wrong("nscl.scl_id", "must be another one than scl_id");
+            return wrong("nscl.scl_id", "must differ from scl_id");
         }
         let gateway = gateway::Config {
             scl_id: self.scl_id.clone(),
@@ -353,7 +354,7 @@ impl Config {
             deregister_on_stop: self.registration.deregister_on_stop,
         };
         let edges = self.nscl.edges.clone();
-        // The remaining settings are those of a node and an edge, which report their own errors.
+        // The remaining settings belong to the embedded node and edge, which report their own errors.
         self.node(listen, listen).check()?;
         self.edge(&[listen.to_string()]).validate().map_err(|error| {
             let text =
@@ -364,10 +365,10 @@ impl Config {
         Ok(ValidConfig { data, listen, admin, gateway, nscl_scheme, nscl_authority, edges, protection })
     }
 
-    /// Returns the configured protection. `nscl`: host of the NSCL's address.
+    /// Returns the configured mId protection. `nscl` is the host in the NSCL's address.
     fn protection(&self, nscl: &str) -> Result<Protection, ConfigError> {
         if self.device.is_some() != self.nscl.bootstrap.is_some() {
-            return Err(setting_error("nscl.bootstrap", "nscl.bootstrap and [device] belong together"));
+            return Err(setting_error("nscl.bootstrap", "nscl.bootstrap and [device] must be set together"));
         }
         match (&self.key, &self.device, self.nscl.plaintext) {
             (Some(key), None, false) => Ok(Protection::Key(key.read(nscl)?)),
@@ -380,14 +381,14 @@ impl Config {
             }
             (None, None, true) => Ok(Protection::Network),
             _ => {
-                let why = "exactly one of [key], [device] and nscl.plaintext = true";
+                let why = "set exactly one of [key], [device] and nscl.plaintext = true";
                 Err(setting_error("key", why))
             }
         }
     }
 
-    /// Returns the settings of the embedded node, with one replica and for this process only. `rpc`: address of the
-    /// node; `dia`: address of the edge.
+    /// Returns the settings of the embedded node, which has one replica and serves only this process. `rpc` is the
+    /// node's address and `dia` the edge's.
     pub fn node(&self, rpc: SocketAddr, dia: SocketAddr) -> banyan_member::config::Config {
         let mut authorities: Vec<String> =
             Uri::parse(&self.public_uri).map(|uri| uri.authority.to_owned()).into_iter().collect();
@@ -422,7 +423,7 @@ impl Config {
             nodes: nodes.to_vec(),
             plaintext: true,
             open: self.open,
-            // dIa has no TLS, so `listen` is the loopback or a network of the gateway's own.
+            // dIa has no TLS, so `listen` must be loopback or on the gateway's private network.
             plaintext_credentials: true,
             public_uri: Some(self.public_uri.clone()),
             credentials: self.credentials.clone(),
@@ -439,9 +440,9 @@ impl RootKeySettings {
             return Err(setting_error("key.node_id", "must be 32 hexadecimal digits"));
         };
         let mas = self.mas.clone().unwrap_or_else(|| nscl.to_owned());
-        // With the other parts of a PSK identity it must fit into 128 octets.
+        // The whole PSK identity, which includes this name, must fit in 128 bytes.
         if mas.is_empty() || mas.len() > MAS_OCTETS_MAX || mas.contains('\0') {
-            return Err(setting_error("key.mas", "must be a host name of at most 64 octets"));
+            return Err(setting_error("key.mas", "must be a host name of at most 64 bytes"));
         }
         let key = root_key::read_key(&self.kmr_file).map_err(|error| {
             let text = match &error {

@@ -1,8 +1,8 @@
-//! Service bootstrap by TLS with the device's certificate (docs/standard/security.md 3.1), which gives a node its first
+//! TLS service bootstrap with the device certificate (docs/standard/security.md 3.1), which gives an M2M node its first
 //! Kmr.
 //!
-//! Invariant: no key is taken from the channel before the response has arrived. In TLS 1.3 the client's handshake
-//! completes before the server has checked the client's certificate, so even a refused client can export a key.
+//! Invariant: no key from the channel is used before the response has arrived. In TLS 1.3 the client's handshake
+//! completes before the server has verified the client's certificate, so even a rejected client can export a key.
 
 use super::{
     connection::{RootKey, post, unwrapped},
@@ -25,20 +25,20 @@ const LABEL: &[u8] = b"EXPORTER-ETSI-TC-M2M-Bootstrap";
 /// Exporter context for the key that wraps a delivered Kmr.
 const WRAP: &[u8] = b"wrap";
 
-/// Reason why a bootstrap gave no root key.
+/// Reason why a bootstrap failed.
 #[derive(Debug, thiserror::Error)]
 pub enum BootstrapError {
     /// The host of the MSBF is not a valid name for TLS.
-    #[error("{0}: no name for TLS")]
+    #[error("{0}: not a valid TLS server name")]
     Name(String),
-    /// The connection failed, or one side refused the other's certificate.
-    #[error("no channel with the MSBF")]
+    /// The connection failed, or one side rejected the other's certificate.
+    #[error("TLS connection to the MSBF failed")]
     Channel(#[from] io::Error),
-    /// The channel exports no key.
-    #[error("the channel exports no key")]
+    /// Key export from the TLS channel failed.
+    #[error("failed to export a key from the TLS channel")]
     Exporter(#[from] rustls::Error),
-    /// The MSBF refused the bootstrap.
-    #[error("bootstrap was refused: {status:?} {info}")]
+    /// The MSBF rejected the bootstrap.
+    #[error("the MSBF rejected the bootstrap: {status:?} {info}")]
     Refused {
         /// Status of the response.
         status: StatusCode,
@@ -46,14 +46,14 @@ pub enum BootstrapError {
         info: String,
     },
     /// The response is not a valid bootstrapParamSet.
-    #[error("{0}: missing in bootstrapParamSet, or not what it should be")]
+    #[error("{0}: missing or invalid in bootstrapParamSet")]
     Answer(&'static str),
 }
 
 /// Requests a root key from the MSBF at `host:port`, using the certificate in `tls`. The caller stores the key.
 ///
 /// # Errors
-/// [`BootstrapError`]; then this side has no usable key.
+/// [`BootstrapError`], in which case this side has no usable key.
 pub async fn bootstrap(address: &str, tls: Arc<ClientConfig>) -> Result<RootKey, BootstrapError> {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
@@ -78,7 +78,7 @@ pub async fn bootstrap(address: &str, tls: Arc<ClientConfig>) -> Result<RootKey,
     }
 }
 
-/// Returns the root key of a response: the delivered one if there is one, otherwise the exported one.
+/// Returns the root key for a response: the delivered key if there is one, otherwise the exported key.
 fn root_key_from(
     params: &Struct,
     exported: Key,
@@ -145,7 +145,7 @@ mod tests {
         Struct { name: "BootstrapParamSet", fields }
     }
 
-    /// Writes a self-signed certificate for localhost into files of this name.
+    /// Writes a self-signed certificate for localhost, and its key, to files with this name.
     fn files(folder: &Path, name: &str) -> KeyFiles {
         let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("a certificate");
         let files = KeyFiles {
@@ -157,7 +157,8 @@ mod tests {
         files
     }
 
-    /// Bootstraps at a mock MSBF that answers with this status and body; also returns the key that the MSBF exported.
+    /// Bootstraps against a mock MSBF that responds with this status and body. Also returns the key that the MSBF
+    /// exported.
     async fn play(
         status: &str,
         body: Option<Struct>,
@@ -197,7 +198,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn both_sides_have_the_same_key_once_the_answer_has_come() {
+    async fn both_sides_have_the_same_key_after_the_response() {
         let (taken, exported) = play("200 OK", Some(params(None)), true).await;
         let taken = taken.expect("a key");
         assert_eq!((taken.node, taken.index, taken.mas.as_str()), (M2mNodeId(NODE), 3, "mas.example.com"));
@@ -206,7 +207,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_refusal_leaves_no_key() {
+    async fn a_rejected_bootstrap_yields_no_key() {
         let (refused, _) = play("403 Forbidden", None, true).await;
         assert!(matches!(refused, Err(BootstrapError::Refused { .. })), "{refused:?}");
         let (unknown, exported) = play("200 OK", Some(params(None)), false).await;
@@ -215,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_delivered_key_is_unwrapped_and_half_an_answer_is_none() {
+    fn a_delivered_key_is_unwrapped_and_an_incomplete_response_is_rejected() {
         let exported = Key::new([1; KEY_OCTETS]);
         let wrapping = Key::new([2; KEY_OCTETS]);
         let kek = AesKek::new(&AES_256, wrapping.expose()).expect("32 octets");

@@ -1,8 +1,8 @@
-//! mId channels for a node that bootstraps its root key: at the first connection, and again if the NSCL refuses the
-//! stored key (docs/standard/security.md 3.1).
+//! mId channels for an M2M node that bootstraps its root key: on the first connection, and again if the NSCL rejects
+//! the stored key (docs/standard/security.md 3.1).
 //!
-//! Invariants: a key is on disk before it is used; there is one bootstrap at a time, with growing pauses until a
-//! channel succeeds, so that a barred node retries rarely.
+//! Invariants: a key is on disk before it is used; only one bootstrap runs at a time, with increasing backoff until a
+//! channel succeeds, so that a blocked node retries rarely.
 
 pub use crate::renamed::gateway::bootstrapped::*;
 
@@ -20,8 +20,8 @@ use parking_lot::Mutex;
 use std::{error::Error, fmt, io, path::PathBuf, sync::Arc, time::Duration};
 use tokio::{sync::Semaphore, task::spawn_blocking};
 
-/// Number of consecutive refusals after which a key is discarded; an edge without its cluster refuses keys for a while,
-/// too.
+/// Number of consecutive rejections after which a key is discarded. More than one, because an edge that has lost its
+/// cluster also rejects keys for a while.
 const REFUSALS: u32 = 3;
 const PAUSE_MIN: Duration = Duration::from_secs(2);
 const PAUSE_MAX: Duration = Duration::from_secs(600);
@@ -31,11 +31,11 @@ const PAUSE_MAX: Duration = Duration::from_secs(600);
 pub struct Msbf {
     /// `host:port`.
     pub address: String,
-    /// The device's certificate, and the CAs that may have issued the MSBF's.
+    /// The device's certificate, and the CAs that are trusted to issue the MSBF's certificate.
     pub tls: Arc<ClientConfig>,
 }
 
-/// Factory of mId channels with service connections and a bootstrapped root key.
+/// Opens mId channels with service connections and a bootstrapped root key.
 pub struct BootstrapConnector<H> {
     msbf: Msbf,
     /// File that stores the root key.
@@ -109,7 +109,7 @@ impl<H: Handshake + Clone> BootstrapConnector<H> {
                 let is_this = state.connected.as_ref().is_some_and(|known| Arc::ptr_eq(known, &connected));
                 state.refusals += u32::from(is_this);
                 if is_this && state.refusals >= REFUSALS {
-                    tracing::warn!("the root key is refused again and again: bootstrap for another one");
+                    tracing::warn!("root key rejected repeatedly; bootstrapping a new one");
                     state.connected = None;
                 }
             }
@@ -144,7 +144,7 @@ impl<H: Handshake + Clone> BootstrapConnector<H> {
             let mut state = self.state.lock();
             let now = clock::now();
             if now < state.not_before {
-                return Err(io::Error::other("there is no root key, and the next bootstrap is due later"));
+                return Err(io::Error::other("no root key; waiting to retry the bootstrap"));
             }
             let pause = state.backoff.failed(rand::random());
             let pause = i64::try_from(pause.as_millis()).unwrap_or(i64::MAX);
@@ -153,14 +153,14 @@ impl<H: Handshake + Clone> BootstrapConnector<H> {
         let Msbf { address, tls } = &self.msbf;
         let root = bootstrap(address, Arc::clone(tls)).await.map_err(|error| {
             let why = error.source().map(ToString::to_string).unwrap_or_default();
-            tracing::warn!(msbf = address, %error, why, "no bootstrap");
+            tracing::warn!(msbf = address, %error, why, "bootstrap failed");
             io::Error::other(error)
         })?;
         let file = self.file.clone();
         let root_copy = root.clone();
         let result = spawn_blocking(move || root_key::write(&file, &root_copy)).await;
         result.map_err(io::Error::other)?.map_err(io::Error::other)?;
-        tracing::info!(msbf = address, node = %root.node, index = root.index, "bootstrapped");
+        tracing::info!(msbf = address, node = %root.node, index = root.index, "root key bootstrapped");
         Ok(self.take(root))
     }
 }
@@ -186,7 +186,7 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
     use tokio::net::{TcpListener, TcpStream};
 
-    /// Refuses every key.
+    /// Rejects every key.
     #[derive(Clone, Debug, Default)]
     struct Refusing(Arc<AtomicUsize>);
 
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_key_that_is_refused_again_and_again_is_given_up_and_bootstraps_are_rare() {
+    async fn a_repeatedly_rejected_key_is_discarded_and_bootstraps_back_off() {
         let folder = tempfile::tempdir().expect("a folder");
         let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("a certificate");
         let trusted = folder.path().join("trusted.pem");
@@ -223,12 +223,12 @@ mod tests {
             let refused = channels.connect(&address).await.err().expect("refused");
             assert!(is_root_refused(&refused), "{refused}");
         }
-        assert!(channels.known().is_none(), "it is given up");
+        assert!(channels.known().is_none(), "the key is discarded");
         for _ in 0..2 {
-            assert!(channels.connect(&address).await.is_err(), "nobody bootstraps");
+            assert!(channels.connect(&address).await.is_err(), "the MSBF is unreachable");
         }
         let pause = channels.state.lock().not_before.0 - clock::now().0;
-        assert!(pause > 0 && pause <= PAUSE_MIN.as_millis() as i64, "one attempt and its pause: {pause}");
+        assert!(pause > 0 && pause <= PAUSE_MIN.as_millis() as i64, "backoff after one attempt: {pause}");
         assert_eq!(shaken.0.load(Ordering::SeqCst), REFUSALS as usize);
         assert!(root_key::read(&file).expect("it is read").is_some(), "only another key replaces it");
     }

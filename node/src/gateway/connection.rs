@@ -1,9 +1,9 @@
 //! Service connection with Kmr, and mId channels with the resulting Kmc (docs/standard/security.md 4).
 //!
-//! A channel made with Kmr only sets up the service connection: the response to `POST /m2m/connection` is a
-//! connectionParamSet whose key, wrapped with Kmr, must equal the one that this side took from the TLS exporter. All
-//! other requests to the NSCL use channels made with Kmc, until it expires or an edge refuses it; then Kmr is used
-//! again.
+//! A channel secured with Kmr is only used to set up the service connection: the response to `POST /m2m/connection` is
+//! a connectionParamSet whose key, wrapped with Kmr, must equal the key that this side derived from the TLS exporter.
+//! All other requests to the NSCL use channels secured with Kmc, until that key expires or an edge rejects it; then Kmr
+//! is used again.
 //!
 //! Invariants: one service connection is set up at a time, and other tasks that need one wait for it; a Kmc that the
 //! response did not confirm is never used; no error or log line contains a key.
@@ -31,12 +31,12 @@ use std::{fmt, io, pin::Pin, sync::Arc};
 use tokio::{net::TcpStream, sync::Semaphore, task::JoinSet};
 use zeroize::Zeroizing;
 
-/// Result of [`Handshake::shake`]: the channel, and 32 octets of its exporter.
+/// Result of [`Handshake::shake`]: the channel, and 32 bytes from its TLS exporter.
 pub type HandshakeFuture<'a> = Pin<Box<dyn Future<Output = io::Result<(Box<dyn Stream>, Key)>> + Send + 'a>>;
 
-/// Makes TLS channels with pre-shared keys and exports keys for service connections.
+/// Establishes TLS channels with pre-shared keys and exports keys for service connections.
 pub trait Handshake: fmt::Debug + Send + Sync + 'static {
-    /// Makes a channel over a TCP connection.
+    /// Performs the TLS handshake over a TCP connection.
     fn shake(&self, socket: TcpStream, identity: PskIdentity, key: Key) -> HandshakeFuture<'_>;
 }
 
@@ -56,7 +56,7 @@ pub struct RootKey {
     pub node: M2mNodeId,
     /// securityKmrIndex.
     pub index: u32,
-    /// FQDN of the MAS that stores it.
+    /// FQDN of the MAS that stores the key.
     pub mas: String,
     /// Expiry from securityLifetime; `None` if the operator gave none.
     pub expires: Option<Timestamp>,
@@ -72,11 +72,11 @@ struct ConnectionKey {
     expires: Timestamp,
 }
 
-/// Reason why there is no service connection.
+/// Reason why a service connection could not be set up.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectionError {
-    /// The edge refused the service connection.
-    #[error("the service connection was refused: {status:?} {info}")]
+    /// The edge rejected the service connection.
+    #[error("the service connection was rejected: {status:?} {info}")]
     Refused {
         /// Status of the response.
         status: StatusCode,
@@ -84,17 +84,17 @@ pub enum ConnectionError {
         info: String,
     },
     /// The response is not a valid connectionParamSet.
-    #[error("{0}: missing in connectionParamSet, or not what it should be")]
+    #[error("{0}: missing or invalid in connectionParamSet")]
     Answer(&'static str),
-    /// The key in the response differs from the exported one: either another party intercepts the channel, or the edge
-    /// has another key.
-    #[error("securityEncryptedM2MKey: not the key that this side has")]
+    /// The key in the response differs from the exported key: either a third party is intercepting the channel, or the
+    /// edge has a different key.
+    #[error("securityEncryptedM2MKey: does not match the key exported from the TLS channel")]
     OtherKey,
     /// The key belongs to another SCL.
-    #[error("sclId: the key is that of {0:?}, scl_id must be the same")]
+    #[error("sclId: the root key belongs to {0:?}; set scl_id to that value")]
     OtherScl(String),
-    /// The NSCL refused the root key.
-    #[error("the root key was refused")]
+    /// The NSCL rejected the root key.
+    #[error("the root key was rejected")]
     RootRefused(#[source] io::Error),
 }
 
@@ -109,12 +109,12 @@ pub(super) fn is_root_refused(error: &io::Error) -> bool {
     )
 }
 
-/// Maximum size of a response in octets.
+/// Maximum size of a response in bytes.
 const ANSWER_BYTES_MAX: usize = 64 << 10;
-/// AES key wrap adds eight octets (RFC 3394).
+/// AES key wrap adds eight bytes (RFC 3394).
 const WRAPPED_OCTETS: usize = KEY_OCTETS + 8;
 
-/// Factory of mId channels with service connections.
+/// Opens mId channels with service connections.
 pub struct ServiceConnector<H> {
     handshake: H,
     root: RootKey,
@@ -122,12 +122,12 @@ pub struct ServiceConnector<H> {
     /// FQDN of the NSCL.
     nscl: String,
     current: Mutex<Option<ConnectionKey>>,
-    /// Allows one set-up at a time.
+    /// Allows one setup at a time.
     setting_up: Semaphore,
 }
 
 impl<H: Handshake> ServiceConnector<H> {
-    /// Creates a factory for the SCL `scl_id`, whose node has this root key, and the NSCL with this FQDN.
+    /// Creates a connector for the SCL `scl_id`, whose node has this root key, to the NSCL with this FQDN.
     pub fn new(handshake: H, root: RootKey, scl_id: &str, nscl: &str) -> ServiceConnector<H> {
         ServiceConnector {
             handshake,
@@ -144,13 +144,13 @@ impl<H: Handshake> ServiceConnector<H> {
             return Ok(stream);
         }
         let _alone = self.setting_up.acquire().await.map_err(io::Error::other)?;
-        // Another task may have set one up meanwhile.
+        // Another task may have set up a service connection in the meantime.
         if let Some(stream) = self.with_current(edge).await? {
             return Ok(stream);
         }
         let fresh = self.set_up(edge).await.inspect_err(|error| {
             if error.get_ref().is_some_and(|inner| inner.is::<ConnectionError>()) {
-                tracing::warn!(edge, %error, "no service connection");
+                tracing::warn!(edge, %error, "failed to set up a service connection");
             }
         })?;
         tracing::info!(edge, connection = %fresh.name, "service connection set up");
@@ -158,7 +158,7 @@ impl<H: Handshake> ServiceConnector<H> {
         self.with(edge, &fresh).await
     }
 
-    /// Makes a channel with the current Kmc; `None` if there is none or the edge refuses it.
+    /// Opens a channel with the current Kmc. Returns `None` if there is no Kmc or the edge rejects it.
     async fn with_current(&self, edge: &str) -> io::Result<Option<Box<dyn Stream>>> {
         let connection = self.current.lock().clone().filter(|connection| clock::now() < connection.expires);
         let Some(connection) = connection else { return Ok(None) };
@@ -166,7 +166,7 @@ impl<H: Handshake> ServiceConnector<H> {
         match self.handshake.shake(socket, self.identity(&connection), connection.key.clone()).await {
             Ok((stream, _)) => Ok(Some(stream)),
             Err(refused) => {
-                tracing::info!(edge, connection = %connection.name, %refused, "an edge did not take the connection key");
+                tracing::info!(edge, connection = %connection.name, %refused, "edge rejected the connection key");
                 let mut current = self.current.lock();
                 if current.as_ref().is_some_and(|current| current.name == connection.name) {
                     *current = None;
@@ -221,7 +221,7 @@ impl<H: fmt::Debug> fmt::Debug for ServiceConnector<H> {
     }
 }
 
-/// Sends the only request of a channel, which ends with it.
+/// Sends a single POST over a channel, and then closes the channel.
 pub(super) async fn post(
     stream: Box<dyn Stream>,
     path: &str,
@@ -233,7 +233,7 @@ pub(super) async fn post(
         .body(Empty::<Bytes>::new())
         .map_err(io::Error::other)?;
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
-    // The driver ends with this function.
+    // Dropping the set aborts the connection driver when this function returns.
     let mut driver = JoinSet::new();
     task::spawn_in(&mut driver, connection);
     let (head, body) = sender.send_request(request).await.map_err(io::Error::other)?.into_parts();

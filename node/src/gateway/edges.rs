@@ -1,8 +1,8 @@
-//! Selection of the NSCL's edge: the first of the list that has not failed recently.
+//! Selects an NSCL edge: the first in the list that has not failed recently.
 //!
-//! The list is in the operator's order of preference, and a gateway returns to a preferred edge once its pause is over.
-//! If all edges have failed recently, the one whose pause ends first is tried, because the caller is waiting for a
-//! response.
+//! The list is in the operator's order of preference, and a gateway returns to a preferred edge once that edge's
+//! backoff has elapsed. If all edges have failed recently, the one whose backoff ends first is tried, because the
+//! caller is waiting for a response.
 
 use super::backoff::Backoff;
 use banyan_model::Timestamp;
@@ -69,17 +69,17 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn the_first_that_has_not_failed_lately_is_called() {
+    fn the_first_edge_without_a_recent_failure_is_tried() {
         let backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(8));
         let mut edges = Edges::new(&["a".to_owned(), "b".to_owned()], &backoff);
         let at = |edges: &Edges, ms| edges.order(Timestamp(ms)).join(" ");
         assert_eq!(at(&edges, 10_000), "a b");
         edges.tried("a", false, Timestamp(10_000), u32::MAX);
         assert_eq!(at(&edges, 10_999), "b");
-        assert_eq!(at(&edges, 11_000), "a b", "it goes back to the better one");
+        assert_eq!(at(&edges, 11_000), "a b", "the preferred edge is tried again");
         edges.tried("a", false, Timestamp(11_000), u32::MAX);
         edges.tried("b", false, Timestamp(11_000), u32::MAX);
-        assert_eq!(at(&edges, 11_500), "b", "of those that failed the one that is ready first");
+        assert_eq!(at(&edges, 11_500), "b", "if all have failed, the edge whose backoff ends first");
         edges.tried("b", true, Timestamp(11_500), 0);
         assert_eq!(at(&edges, 11_500), "b");
         assert_eq!(at(&edges, 13_000), "a b");

@@ -1,8 +1,9 @@
-//! A gateway as a managed device: it keeps its own management objects, below `scls/mgmtObjs` (docs/gateway.md).
+//! A gateway as a managed device, which maintains its own management objects below `scls/mgmtObjs` (docs/gateway.md).
 //!
-//! They say what it is. If the settings name a program for it, they also have commands, which the program carries out: it gets
-//! the cmdType and the arguments as words. A command is STARTED in the tree before the program starts, and never started again;
-//! if the gateway stops meanwhile, the restart or the new version shows the end.
+//! The objects describe the gateway. If `management_program` is set, they also include commands, which that executable
+//! runs with the cmdType and the command's arguments on its command line. A command is marked STARTED in the tree
+//! before the process starts, and is never started twice. If the gateway stops in between, the outcome is inferred from
+//! the restart or from the new version.
 
 use banyan_member::{clock, request::Desk};
 use banyan_model::{
@@ -21,21 +22,21 @@ use std::{
 };
 use tokio::{process::Command, time::sleep};
 
-/// Interval of checks for commands.
+/// Polling interval for commands.
 const LOOK: Duration = Duration::from_secs(1);
-/// Interval at which the description is written again if it has changed.
+/// Interval at which the description is rewritten if it has changed.
 const DESCRIBE: Duration = Duration::from_secs(3_600);
 const REQUEST_WITHIN: Duration = Duration::from_secs(10);
-/// Most characters of the program's last line that a result has.
+/// Maximum number of characters in a result that quotes the last line of the executable's standard error.
 const LINE_MAX: usize = 256;
 /// The accessRight of the management objects.
 const RIGHT: &str = "management";
-/// Names of the commands that there are at first, and what they do.
+/// Names and cmdTypes of the predefined commands.
 const COMMANDS: [(&str, &str); 3] = [("reboot", "REBOOT"), ("reset", "RESET"), ("download", "DOWNLOAD")];
 const SENT_TIME: &str = "sentTime";
 const SOFTWARE: &str = "softwareVersion";
 
-/// The management of a gateway.
+/// The device management task of a gateway.
 pub struct ManagedGateway {
     /// The local tree.
     pub desk: Desk,
@@ -43,33 +44,33 @@ pub struct ManagedGateway {
     pub scl_id: String,
     /// sclBase of the NSCL, which may manage the gateway.
     pub nscl_base: String,
-    /// Carries out the commands. Without it there are none.
+    /// The executable that runs the commands. Without one, the gateway offers no commands.
     pub program: Option<PathBuf>,
 }
 
 impl ManagedGateway {
-    /// Runs until it is dropped.
+    /// Runs until the future is dropped.
     pub async fn run(self) {
         let mut described: Option<Instant> = None;
         loop {
             if described.is_none_or(|at| at.elapsed() >= DESCRIBE) {
                 match self.describe().await {
                     Ok(()) => described = Some(Instant::now()),
-                    Err(why) => tracing::debug!(why, "the gateway is not described yet"),
+                    Err(why) => tracing::debug!(why, "failed to write the gateway's management objects; will retry"),
                 }
             }
             if described.is_some()
                 && let Some(program) = &self.program
                 && self.carry_out(program).await
             {
-                // It may have new software now.
+                // The command may have installed new software.
                 described = None;
             }
             sleep(LOOK).await;
         }
     }
 
-    /// Writes what this gateway is.
+    /// Writes the management objects that describe this gateway.
     async fn describe(&self) -> Result<(), String> {
         let right = Path::scl_base().child("accessRights").child(RIGHT);
         self.create(&right, access_right(&self.nscl_base)).await?;
@@ -122,7 +123,7 @@ impl ManagedGateway {
     }
 
     async fn ask(&self, method: Method, target: &Path, body: Body) -> Result<Body, String> {
-        let entity = Entity(self.desk.scl().ok_or("the tree is not ready")?.base);
+        let entity = Entity(self.desk.scl().ok_or("the local resource tree is not ready")?.base);
         let request = RequestPrimitive { body, ..RequestPrimitive::new(method, target.clone(), entity) };
         let answer = self.desk.call(&self.address(target)?, request, Instant::now() + REQUEST_WITHIN).await;
         match answer.status {
@@ -133,10 +134,10 @@ impl ManagedGateway {
     }
 
     fn address(&self, path: &Path) -> Result<String, String> {
-        Ok(self.desk.scl().ok_or("the tree is not ready")?.address(path))
+        Ok(self.desk.scl().ok_or("the local resource tree is not ready")?.address(path))
     }
 
-    /// Carries out the oldest command that waits. Returns true if there was one.
+    /// Executes the oldest pending command. Returns true if there was one.
     async fn carry_out(&self, program: &PathBuf) -> bool {
         let Some(state) = self.desk.own_commands(&mgmt_objs()) else { return false };
         let Some(mut command) = state.commands.into_iter().next() else { return false };
@@ -145,7 +146,7 @@ impl ManagedGateway {
             .collect();
         let result = |name: &str| results.iter().find(|(known, _)| known == name).map(|(_, value)| value);
         let end = match result(SENT_TIME) {
-            // The gateway has stopped since.
+            // The gateway has restarted since the command was started.
             Some(_) => end_after_restart(&command.cmd_type, result(SOFTWARE).map_or("", String::as_str)),
             None if command.representation.text("execStatus") == Some("CANCELLING") => {
                 Err(("9001".to_owned(), "cancelled before it was started".to_owned()))
@@ -156,28 +157,29 @@ impl ManagedGateway {
                 if !self.write(&mut command, "STARTED", started).await {
                     return false;
                 }
-                tracing::info!(command = %command.path, "a management command is carried out");
+                tracing::info!(command = %command.path, "executing management command");
                 let mut words = vec![command.cmd_type.clone()];
                 let arguments = command_values::pairs(command.representation.get("execReqArgs"));
                 words.extend(arguments.map(|(name, value)| format!("{name}={}", value.trim())));
-                // Nothing waits for its input, and it may outlive the gateway that it updates.
+                // The process gets no input, and may outlive the gateway that it updates.
                 let output = Command::new(program).args(words).stdin(Stdio::null()).output().await;
                 end_of(output)
             }
         };
         let (code, text) = end.err().unwrap_or_else(|| ("0".to_owned(), String::new()));
-        tracing::info!(command = %command.path, code, text, "a management command has ended");
+        tracing::info!(command = %command.path, code, text, "management command finished");
         self.write(&mut command, "FINISHED", vec![("faultCode", code), ("faultString", text)]).await
     }
 
-    /// Writes the state of a command unless it has changed. Returns false if it has.
+    /// Writes the status of a command. Returns false if the write fails, for example because the command changed before
+    /// it was started.
     async fn write(&self, command: &mut OpenCommand, status: &str, results: Vec<(&str, String)>) -> bool {
         let results = results.into_iter().map(|(name, value)| (name.to_owned(), value));
         let mut representation = Representation::new(ResourceType::ExecInstance);
         representation.set("execStatus", Value::Text(status.to_owned()));
         representation.set("execResult", command_values::results(results));
         let path = command.path.clone();
-        // A command that was cancelled after its start ends all the same.
+        // A command that was canceled after it started still finishes.
         let if_match = if status == "STARTED" { vec![command.etag.clone()] } else { Vec::new() };
         let conditions = Conditions { if_match, ..Conditions::default() };
         let operation = Operation::Update { path: path.clone(), representation, conditions };
@@ -194,7 +196,7 @@ fn version() -> &'static str {
     env!("CARGO_PKG_VERSION")
 }
 
-/// Returns the end of a command that was under way when the gateway stopped: a code and a text if it is no success.
+/// Returns the outcome of a command that was running when the gateway stopped. The error is a fault code and a message.
 fn end_after_restart(cmd_type: &str, version_before: &str) -> Result<(), (String, String)> {
     let has_restarted = matches!(cmd_type, "REBOOT" | "RESET");
     if has_restarted || version_before != version() {
@@ -203,7 +205,7 @@ fn end_after_restart(cmd_type: &str, version_before: &str) -> Result<(), (String
     Err(("9002".to_owned(), "outcome unknown: the gateway stopped meanwhile".to_owned()))
 }
 
-/// Returns the end that the program reports: its status, and the last line that it wrote to the standard error.
+/// Returns the outcome that the process reports: its exit status, and the last line that it wrote to standard error.
 fn end_of(output: std::io::Result<Output>) -> Result<(), (String, String)> {
     match output {
         Ok(output) if output.status.success() => Ok(()),
@@ -224,7 +226,7 @@ fn described(resource_type: ResourceType, attributes: &[(&'static str, String)])
     representation
 }
 
-/// Returns what the machine says of itself. A board without a BIOS tells its model elsewhere.
+/// Returns the machine's device information. A board without a BIOS reports its model in the device tree.
 fn facts(scl_id: &str) -> [(&'static str, String); 6] {
     let read = |file: &str| {
         let text = fs::read_to_string(file).unwrap_or_default();
@@ -243,7 +245,7 @@ fn facts(scl_id: &str) -> [(&'static str, String); 6] {
     ]
 }
 
-/// Returns the memory of the machine, in kilobytes. What is free changes all the time, so it is left out.
+/// Returns the machine's total memory in kilobytes. Free memory changes constantly, so it is omitted.
 fn memory() -> Representation {
     let mut memory = Representation::new(ResourceType::EtsiMemory);
     if let Ok(total) = i64::try_from(machine::memory_bytes() >> 10) {
@@ -252,7 +254,7 @@ fn memory() -> Representation {
     memory
 }
 
-/// Returns an accessRight that gives the NSCL everything.
+/// Returns an accessRight that grants the NSCL all permissions.
 fn access_right(nscl_base: &str) -> Representation {
     let list = |name, field: &'static str, texts: &[&str]| {
         let fields = texts.iter().map(|text| (field, Value::Text((*text).to_owned()))).collect();
@@ -280,14 +282,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_restart_ends_a_command_that_caused_it() {
+    fn a_restart_completes_the_command_that_caused_it() {
         assert_eq!(end_after_restart("REBOOT", version()), Ok(()));
-        assert_eq!(end_after_restart("DOWNLOAD", "0.0.1"), Ok(()), "it has new software");
+        assert_eq!(end_after_restart("DOWNLOAD", "0.0.1"), Ok(()), "the version has changed");
         assert!(end_after_restart("DOWNLOAD", version()).is_err());
     }
 
     #[test]
-    fn the_machine_says_how_much_memory_it_has() {
+    fn total_memory_is_reported() {
         assert!(memory().long("ramTotal").is_some_and(|kilobytes| kilobytes > 0));
     }
 }

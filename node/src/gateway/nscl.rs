@@ -1,4 +1,4 @@
-//! Carries out the steps of a registration, with requests to the NSCL over the uplink and requests to the local tree.
+//! Executes the registration steps, by sending requests to the NSCL over the uplink and to the local tree.
 
 use super::{
     Config, Reach,
@@ -17,9 +17,9 @@ use std::{
 };
 use tokio::sync::watch;
 
-/// Time limit for one request.
+/// Timeout for one request.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// Time limit for deregistering: the process waits for it before it exits.
+/// Timeout for deregistration, which delays the exit of the process.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Names of the resources that this SCL creates below its scl at the NSCL.
 const POC: &str = "mid";
@@ -35,7 +35,7 @@ pub(super) struct Nscl {
     poll_at: watch::Sender<Option<String>>,
 }
 
-/// A failure that has already been logged.
+/// The NSCL did not respond. The failure has already been logged.
 struct MissingResponse;
 
 impl Nscl {
@@ -69,7 +69,7 @@ impl Nscl {
         self.poll_at.send_replace(None);
     }
 
-    /// Carries out a step. `expires`: the expirationTime to request.
+    /// Executes a step. `expires` is the expirationTime to request.
     pub(super) async fn perform(&self, step: Step, expires: Timestamp) -> Outcome {
         let outcome = match step {
             Step::Register => self.register(expires).await,
@@ -90,13 +90,13 @@ impl Nscl {
             if let Ok(answer) = result
                 && !is_done(&answer)
             {
-                tracing::warn!(status = ?answer.status, info = answer.info, "the NSCL did not take the goodbye");
+                tracing::warn!(status = ?answer.status, info = answer.info, "the NSCL rejected the deregistration");
             }
             self.forget().await
         };
         if tokio::time::timeout(LEAVE_TIMEOUT, leave).await.is_err() {
             tracing::warn!(
-                "the NSCL did not answer the goodbye; the registration ends with its expirationTime"
+                "deregistration timed out; the registration will expire at its expirationTime"
             );
         }
     }
@@ -120,7 +120,7 @@ impl Nscl {
             _ => None,
         };
         if is_done(&answer) && link.is_none_or(|link| normal(link) != normal(&ours)) {
-            tracing::warn!(scl_id = self.config.scl_id, ?link, "the sclId is another SCL's at the NSCL");
+            tracing::warn!(scl_id = self.config.scl_id, ?link, "another SCL is registered with this sclId at the NSCL");
             return Ok(Outcome::Failed);
         }
         if is_done(&answer) { self.refresh(expires).await } else { Ok(outcome(&answer)) }
@@ -155,7 +155,7 @@ impl Nscl {
         let at = Path::scl_base().child("aPocHandling");
         let answer = self.here(Method::Update, at, body).await;
         if !is_done(&answer) {
-            tracing::warn!(status = ?answer.status, info = answer.info, "aPocHandling was not taken over");
+            tracing::warn!(status = ?answer.status, info = answer.info, "failed to apply the NSCL's aPocHandling");
         }
         Outcome::Done(scl.datetime("expirationTime"))
     }
@@ -261,7 +261,7 @@ impl Nscl {
             _ => None,
         };
         let (Some(contact), Some(poll)) = (channel.text("contactURI"), poll) else {
-            tracing::warn!("the NSCL made a channel that cannot be polled");
+            tracing::warn!("the NSCL created a channel that cannot be polled");
             return Ok(Err(Outcome::Failed));
         };
         let poll = self.at_nscl(poll);
@@ -278,7 +278,7 @@ impl Nscl {
         Ok(outcome(&self.here(Method::Delete, self.local_scl(), Body::None).await))
     }
 
-    /// Returns the URI of this SCL's scl at the NSCL, in whose name it sends requests there.
+    /// Returns the URI of this SCL's scl at the NSCL, which is the requestingEntity of its requests there.
     fn own_scl(&self) -> String {
         format!("{}/scls/{}", self.config.nscl_base, self.config.scl_id)
     }
@@ -288,18 +288,18 @@ impl Nscl {
         Path::scl_base().child("scls").child(self.config.nscl_id.as_str())
     }
 
-    /// Rewrites an address that the NSCL reported to the authority that leads over the uplink; an edge may use another
-    /// one for itself.
+    /// Rewrites an address that the NSCL reported to use the authority that is routed over the uplink, because an edge
+    /// may report a different authority for itself.
     pub(super) fn at_nscl(&self, address: &str) -> String {
         let path = Uri::parse(address).map_or(address, |uri| uri.path);
         let origin = Uri::parse(&self.config.nscl_base).map_or("", |uri| uri.origin);
         format!("{origin}{path}")
     }
 
-    /// Sends a request of this SCL to the NSCL; logs a missing response.
+    /// Sends a request from this SCL to the NSCL, and logs a warning if there is no response.
     async fn ask(&self, method: Method, uri: &str, body: Body) -> Result<ResponsePrimitive, MissingResponse> {
         self.send(method, uri, body, None, TIMEOUT).await.map_err(|failure| {
-            tracing::warn!(uri, %failure, "the NSCL did not answer");
+            tracing::warn!(uri, %failure, "the NSCL did not respond");
             MissingResponse
         })
     }
@@ -324,7 +324,7 @@ impl Nscl {
         Ok(response(self.client.send(request, limit).await?, &Limits::default()))
     }
 
-    /// Sends a request of this SCL to its own tree.
+    /// Sends a request from this SCL to its own tree.
     async fn here(&self, method: Method, target: Path, body: Body) -> ResponsePrimitive {
         let base = &self.config.scl_base;
         let uri = format!("{base}{target}");
@@ -358,7 +358,7 @@ fn outcome(answer: &ResponsePrimitive) -> Outcome {
         StatusCode::Conflict => Outcome::Conflict,
         StatusCode::NotFound => Outcome::Gone,
         status => {
-            tracing::warn!(?status, info = answer.info, "a request of the registration was refused");
+            tracing::warn!(?status, info = answer.info, "registration request rejected");
             Outcome::Failed
         }
     }

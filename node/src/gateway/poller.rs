@@ -1,12 +1,12 @@
 //! Polls the communicationChannel for requests from the NSCL, if the NSCL cannot connect to the gateway
 //! (docs/standard/procedures.md 14, 7).
 //!
-//! A requestNotify is carried out on the local tree, whose access rights decide, and answered with a responseNotify.
-//! One poll is open at a time; received requests are carried out while the next poll waits, at most [`UNDER_WAY_MAX`]
-//! at once.
+//! A requestNotify is executed on the local tree, subject to its access rights, and the result is returned in a
+//! responseNotify. One poll is open at a time. Received requests run while the next poll waits, at most
+//! [`UNDER_WAY_MAX`] concurrently.
 //!
-//! The NSCL repeats a stored request with the same correlationID until it has the response. Such a request is therefore
-//! handled as an asynchronous one, whose response the local tree keeps, so that it is carried out only once.
+//! The NSCL retries a stored request with the same correlationID until it has the response. Such a request is therefore
+//! handled as an asynchronous request, whose response the local tree stores, so that it is executed only once.
 
 use super::{backoff::Backoff, nscl::Nscl};
 use banyan_codec::{Limits, Style, response_notify_body};
@@ -23,14 +23,14 @@ use tokio::{
     time::{sleep, sleep_until},
 };
 
-/// Time limit of a poll; an edge holds it for less.
+/// Timeout of a poll, which is longer than an edge holds the poll open.
 const POLL_TIMEOUT: Duration = Duration::from_secs(90);
-/// Time limit for a request and for sending its response.
+/// Timeout for executing a request, and for sending its response.
 const TIMEOUT: Duration = Duration::from_secs(8);
 const UNDER_WAY_MAX: usize = 32;
 const PAUSE_MIN: Duration = Duration::from_millis(200);
 const PAUSE_MAX: Duration = Duration::from_secs(15);
-/// Shortest and longest pause between two queries for the response to an asynchronous request.
+/// Minimum and maximum delay between two queries for the response to an asynchronous request.
 const ASK_MIN: Duration = Duration::from_millis(5);
 const ASK_MAX: Duration = Duration::from_millis(500);
 
@@ -39,7 +39,7 @@ pub(super) async fn run(nscl: Arc<Nscl>, doubts: Arc<Notify>) {
     let mut poll_at = nscl.poll_at();
     let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
     let room = Arc::new(Semaphore::new(UNDER_WAY_MAX));
-    // These tasks end with this future.
+    // Dropping this future aborts these tasks.
     let mut under_way = JoinSet::new();
     loop {
         let Ok(uri) = poll_at.wait_for(Option::is_some).await.map(|uri| uri.clone().unwrap_or_default())
@@ -59,19 +59,19 @@ pub(super) async fn run(nscl: Arc<Nscl>, doubts: Arc<Notify>) {
                     drop(place);
                 });
             }
-            // The poll ended without a request.
+            // The poll timed out without a request.
             Ok(answer) if answer.status == StatusCode::RequestTimeout => backoff.succeeded(),
             Ok(answer) if answer.status == StatusCode::NotFound => {
-                tracing::info!("the channel at the NSCL is gone");
+                tracing::info!("the channel no longer exists at the NSCL");
                 nscl.channel_is_gone();
                 doubts.notify_one();
             }
             refused => {
                 match refused {
                     Ok(answer) => {
-                        tracing::debug!(status = ?answer.status, info = answer.info, "a poll was refused")
+                        tracing::debug!(status = ?answer.status, info = answer.info, "poll rejected")
                     }
-                    Err(failure) => tracing::debug!(%failure, "a poll was not answered"),
+                    Err(failure) => tracing::debug!(%failure, "poll received no response"),
                 }
                 sleep(backoff.failed(rand::random())).await;
             }
@@ -79,20 +79,20 @@ pub(super) async fn run(nscl: Arc<Nscl>, doubts: Arc<Notify>) {
     }
 }
 
-/// Carries out a received request and answers it.
+/// Executes a received request and sends the response.
 async fn carry_out(nscl: &Nscl, message: &Struct) {
     let Some(scl) = nscl.desk().scl() else { return };
     let channel_request =
         (message.name == "RequestNotify").then(|| asked(&scl, message, &Limits::default())).flatten();
     let Some(ReceivedChannelRequest { request, format, contact, correlation_id }) = channel_request else {
-        tracing::debug!(message = message.name, "the channel brought what cannot be answered");
+        tracing::debug!(message = message.name, "ignoring a channel message that is not a valid requestNotify");
         return;
     };
     let answer = match request {
         Ok(mut request) => {
             let uri = scl.address(&request.target);
             if request.correlation.is_some() {
-                // A forwarded request: keep its response only as long as the request may be repeated.
+                // Mark the request as forwarded, so that its response is stored only as long as it may be retried.
                 request.via.push(nscl.config().nscl_id.clone());
             }
             outcome(nscl.desk(), &uri, request).await
@@ -106,13 +106,13 @@ async fn carry_out(nscl: &Nscl, message: &Struct) {
     match nscl.send(Method::Notify, &contact, body, Some(correlation_id), TIMEOUT).await {
         Ok(taken) if taken.status == StatusCode::Ok => {}
         Ok(refused) => {
-            tracing::debug!(status = ?refused.status, info = refused.info, "an answer came too late")
+            tracing::debug!(status = ?refused.status, info = refused.info, "the NSCL rejected a response, which may have arrived too late")
         }
-        Err(failure) => tracing::debug!(%failure, "an answer was not delivered"),
+        Err(failure) => tracing::debug!(%failure, "failed to deliver a response"),
     }
 }
 
-/// Carries out a request in the local tree; repeats an asynchronous one until its response is there.
+/// Executes a request on the local tree. An asynchronous request is repeated until its response is available.
 async fn outcome(desk: &Desk, uri: &str, request: RequestPrimitive) -> ResponsePrimitive {
     let deadline = Instant::now() + TIMEOUT;
     let is_asynchronous = request.correlation.is_some();
@@ -120,7 +120,7 @@ async fn outcome(desk: &Desk, uri: &str, request: RequestPrimitive) -> ResponseP
     loop {
         let answer = desk.call(uri, request.clone(), deadline).await;
         let next_try = Instant::now() + pause;
-        // A synchronous request must not be carried out again.
+        // A synchronous request must not be executed twice.
         if !is_asynchronous || !answer.is_pending() || next_try >= deadline {
             return answer;
         }

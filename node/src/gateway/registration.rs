@@ -8,8 +8,8 @@
 //!  Adopt --ok--> Mirror                                                  Forget --> Register
 //! ```
 //!
-//! A failed step is repeated after a growing pause. Every step can be repeated: a restarted gateway begins again and
-//! finds the resources that exist already.
+//! A failed step is retried with increasing backoff. Every step is idempotent: a restarted gateway starts over and
+//! finds the resources that already exist.
 
 pub use crate::renamed::gateway::registration::*;
 
@@ -52,9 +52,9 @@ pub enum Outcome {
 /// Next action.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum NextAction {
-    /// Carry out this step.
+    /// Execute this step.
     Do(Step),
-    /// Wait until then.
+    /// Wait until this time.
     Wait(Timestamp),
 }
 
@@ -72,7 +72,8 @@ pub struct Registration {
 }
 
 impl Registration {
-    /// Starts unregistered. `lifetime`: the lifetime to request; a refresh follows at half of the granted one.
+    /// Starts unregistered. `lifetime` is the lifetime to request; the registration is refreshed at half of the granted
+    /// lifetime.
     pub fn new(lifetime: Duration, backoff: Backoff) -> Registration {
         let not_before = Timestamp(0);
         Registration { lifetime, backoff, step: Step::Register, not_before, registered: None, reached: false }
@@ -98,14 +99,14 @@ impl Registration {
         self.until().is_some_and(|until| now < until)
     }
 
-    /// Makes the next refresh due at once, because the NSCL may have lost the registration.
+    /// Makes the next refresh due immediately, because the NSCL may have lost the registration.
     pub fn doubted(&mut self) {
         if self.step == Step::Refresh {
             self.not_before = Timestamp(0);
         }
     }
 
-    /// Records the outcome of the current step. `luck`: any number.
+    /// Records the outcome of the current step. `luck` is a random number for the backoff jitter.
     pub fn did(&mut self, outcome: &Outcome, now: Timestamp, luck: u32) {
         let (step, at_once) = match (self.step, outcome) {
             (Step::Register | Step::Adopt | Step::Refresh, Outcome::Done(granted)) => {
@@ -116,7 +117,7 @@ impl Registration {
             // The scl belongs to another node, or has disappeared meanwhile.
             (Step::Adopt, _) => (Step::Register, false),
             (Step::Mirror(_), Outcome::Done(_)) => (Step::Copy, true),
-            // A failure does not matter: every refresh copies them again.
+            // A failure is harmless, because every refresh copies the attributes again.
             (Step::Copy, _) => (Step::Reach, true),
             (Step::Reach, Outcome::Done(_)) => {
                 self.reached = true;
@@ -161,7 +162,7 @@ mod tests {
         Registration::new(Duration::from_secs(60), backoff)
     }
 
-    /// Feeds outcomes to the machine; each line is the time and the step.
+    /// Feeds outcomes to the state machine. Each entry of `expected` is a time and a step.
     #[track_caller]
     fn check(machine: &mut Registration, mut now: i64, outcomes: &[Outcome], expected: &str) -> i64 {
         let mut seen = Vec::new();
@@ -169,7 +170,7 @@ mod tests {
             if let NextAction::Wait(until) = machine.next(Timestamp(now)) {
                 now = until.0;
             }
-            let NextAction::Do(step) = machine.next(Timestamp(now)) else { panic!("it waits on and on") };
+            let NextAction::Do(step) = machine.next(Timestamp(now)) else { panic!("still waiting after the delay") };
             let name = format!("{step:?}");
             seen.push(format!("{now} {}", name.split('(').next().unwrap_or_default()));
             machine.did(outcome, Timestamp(now), u32::MAX);
@@ -179,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn it_registers_and_refreshes_at_half_of_what_was_granted() {
+    fn a_registration_is_refreshed_at_half_of_the_granted_lifetime() {
         let mut machine = machine();
         let granted = Done(Some(Timestamp(40_000)));
         assert!(!machine.is_whole(Timestamp(0)));
@@ -187,12 +188,12 @@ mod tests {
         let outcomes = [granted.clone(), Done(None), Failed, Done(None), granted, Done(None)];
         check(&mut machine, 0, &outcomes, expected);
         assert!(machine.is_whole(Timestamp(39_999)));
-        assert!(!machine.is_whole(Timestamp(40_000)), "a registration ends");
+        assert!(!machine.is_whole(Timestamp(40_000)), "the registration has expired");
         assert_eq!(machine.expires(Timestamp(1)), Timestamp(1 + LIFETIME));
     }
 
     #[test]
-    fn a_registration_that_never_ends_is_refreshed_all_the_same() {
+    fn a_registration_without_expiry_is_still_refreshed() {
         let mut machine = machine();
         let all = [Done(None), Done(None), Done(None), Done(None), Failed, Failed, Gone];
         let expected = "0 Register, 0 Mirror, 0 Copy, 0 Reach, 30000 Refresh, 31000 Refresh, 33000 Refresh";
@@ -201,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_nscl_has_lost_is_made_anew() {
+    fn a_registration_that_the_nscl_lost_is_recreated() {
         let mut machine = machine();
         let all = [Done(None), Done(None), Done(None), Done(None), Gone, Failed, Done(None), Done(None)];
         let expected = "0 Register, 0 Mirror, 0 Copy, 0 Reach, 30000 Refresh, 30000 Forget, 31000 Forget, \
@@ -211,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_conflict_is_an_earlier_registration_or_somebody_elses() {
+    fn a_conflict_adopts_an_own_registration_and_otherwise_retries() {
         let expected = "0 Register, 0 Adopt, 0 Mirror";
         check(&mut machine(), 0, &[Conflict, Done(None), Done(None)], expected);
         let expected = "0 Register, 0 Adopt, 1000 Register, 1000 Adopt, 3000 Register";
@@ -219,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_doubt_is_settled_at_once() {
+    fn a_possibly_lost_registration_is_refreshed_immediately() {
         let mut machine = machine();
         check(
             &mut machine,
@@ -233,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn failures_are_repeated_with_growing_pauses() {
+    fn failed_steps_are_retried_with_exponential_backoff() {
         let expected = "0 Register, 1000 Register, 3000 Register, 7000 Register, 15000 Register";
         let end = check(&mut machine(), 0, &[Failed, Gone, Failed, Failed, Failed], expected);
         assert_eq!(end, 15_000);

@@ -1,5 +1,5 @@
-//! Stores Kmr in a file of the gateway's folder that only its owner can read. It replaces the secured environment of a
-//! device, which this software cannot use (docs/standard/security.md 1).
+//! Stores Kmr in an owner-only file in the gateway's data directory. The file stands in for a device's secured
+//! environment, which this software cannot use (docs/standard/security.md 1).
 //!
 //! Invariant: the file is complete or absent; it is written under a temporary name and renamed once it is durable.
 
@@ -34,8 +34,8 @@ pub enum RootKeyError {
         #[source]
         source: io::Error,
     },
-    /// The file has no valid root key. The parser's message is left out, because it would quote the line.
-    #[error("{} holds no root key: {why}", file.display())]
+    /// The file has no valid root key. The parser's message is omitted, because it would quote the line.
+    #[error("{} does not contain a valid root key: {why}", file.display())]
     Content {
         /// The file.
         file: PathBuf,
@@ -70,15 +70,15 @@ pub fn read(file: &Path) -> Result<Option<RootKey>, RootKeyError> {
     };
     let wrong = |why| RootKeyError::Content { file: file.to_owned(), why };
     let content: FileContent =
-        toml::from_str(&text).map_err(|_| wrong("not node, index, mas, expires and key"))?;
+        toml::from_str(&text).map_err(|_| wrong("expected TOML with node, index, mas, expires and key"))?;
     // Wiped on drop, like the text that it came from.
     let key = Zeroizing::new(content.key);
     Ok(Some(RootKey {
-        node: M2mNodeId::parse(&content.node).ok_or_else(|| wrong("node: not 32 hexadecimal digits"))?,
+        node: M2mNodeId::parse(&content.node).ok_or_else(|| wrong("node: expected 32 hexadecimal digits"))?,
         index: content.index,
         mas: content.mas,
         expires: content.expires.map(Timestamp),
-        key: key_of(&key).ok_or_else(|| wrong("key: not 64 hexadecimal digits"))?,
+        key: key_of(&key).ok_or_else(|| wrong("key: expected 64 hexadecimal digits"))?,
     }))
 }
 
@@ -89,14 +89,14 @@ pub fn read(file: &Path) -> Result<Option<RootKey>, RootKeyError> {
 pub fn read_key(file: &Path) -> Result<Key, RootKeyError> {
     let failed = |source| RootKeyError::File { action: "read", file: file.to_owned(), source };
     let text = Zeroizing::new(fs::read_to_string(file).map_err(failed)?);
-    let wrong = || RootKeyError::Content { file: file.to_owned(), why: "not 64 hexadecimal digits" };
+    let wrong = || RootKeyError::Content { file: file.to_owned(), why: "expected 64 hexadecimal digits" };
     key_of(text.trim_start_matches('\u{feff}').trim()).ok_or_else(wrong)
 }
 
 /// Writes a root key durably and replaces the previous one.
 ///
 /// # Errors
-/// [`RootKeyError`]; then the previous key is still there.
+/// [`RootKeyError`], in which case the previous key is still in place.
 pub fn write(file: &Path, root: &RootKey) -> Result<(), RootKeyError> {
     let beside = file.with_extension("new");
     let failed = |action| {
@@ -107,7 +107,7 @@ pub fn write(file: &Path, root: &RootKey) -> Result<(), RootKeyError> {
     let expires = root.expires.map_or(String::new(), |at| format!("expires = {}\n", at.0));
     let RootKey { node, index, mas, .. } = root;
     let mas = toml::Value::String(mas.clone());
-    // Writing into a string does not fail.
+    // Writing to a `String` cannot fail.
     let _ = write!(text, "node = \"{node}\"\nindex = {index}\nmas = {mas}\n{expires}key = \"");
     HEXLOWER.encode_append(root.key.expose(), &mut text);
     text.push_str("\"\n");
@@ -116,11 +116,11 @@ pub fn write(file: &Path, root: &RootKey) -> Result<(), RootKeyError> {
         _ => {}
     }
     let new_file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&beside);
-    let mut new_file = new_file.map_err(failed("make"))?;
+    let mut new_file = new_file.map_err(failed("create"))?;
     new_file.write_all(text.as_bytes()).and_then(|()| new_file.sync_all()).map_err(failed("write"))?;
     fs::rename(&beside, file).map_err(failed("rename"))?;
     let folder = file.parent().unwrap_or(Path::new("."));
-    File::open(folder).and_then(|folder| folder.sync_all()).map_err(failed("make durable"))
+    File::open(folder).and_then(|folder| folder.sync_all()).map_err(failed("sync the directory of"))
 }
 
 fn key_of(hex: &str) -> Option<Key> {
@@ -134,7 +134,7 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     #[test]
-    fn a_root_key_is_kept_for_its_owner_and_replaced_whole() {
+    fn a_root_key_file_is_owner_only_and_replaced_atomically() {
         let folder = tempfile::tempdir().expect("a folder");
         let file = folder.path().join("kmr.toml");
         assert!(read(&file).expect("no file is no error").is_none());
@@ -151,7 +151,7 @@ mod tests {
         assert_eq!(mode & 0o777, 0o600);
         fs::write(&file, "key = \"00\"").expect("a file");
         let error = read(&file).expect_err("half a key").to_string();
-        assert!(error.ends_with("not node, index, mas, expires and key"), "{error}");
+        assert!(error.ends_with("expected TOML with node, index, mas, expires and key"), "{error}");
     }
 
     #[test]

@@ -23,9 +23,9 @@ use tokio::{net::TcpStream, time::timeout};
 /// Result of [`MidConnector::connect`].
 pub type MidConnectFuture<'a> = Pin<Box<dyn Future<Output = io::Result<Box<dyn Stream>>> + Send + 'a>>;
 
-/// Makes mId connections to an edge, with the configured protection.
+/// Opens mId connections to an edge, with the configured protection.
 pub trait MidConnector: fmt::Debug + Send + Sync + 'static {
-    /// Makes a channel to the edge at `host:port`.
+    /// Opens a channel to the edge at `host:port`.
     fn connect<'a>(&'a self, edge: &'a str) -> MidConnectFuture<'a>;
 }
 
@@ -39,10 +39,10 @@ impl MidConnector for PlainConnector {
     }
 }
 
-/// Time without a reply after which a connection counts as broken. Without this limit a poll, which sends nothing,
-/// would wait for its full time on a connection that the network has dropped.
+/// Time without a reply after which a connection is considered broken. Without this timeout a poll, which sends
+/// nothing, would wait for its full duration on a connection that the network has dropped.
 const SILENCE_MAX: Duration = Duration::from_secs(20);
-/// TCP keepalive: idle time before the first probe, and interval of further ones.
+/// TCP keepalive: the idle time before the first probe, and the interval between probes.
 const PROBES: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(3));
 
 /// Opens a TCP connection to an edge.
@@ -57,13 +57,13 @@ pub(super) async fn tcp(edge: &str) -> io::Result<TcpStream> {
         options.set_tcp_user_timeout(Some(SILENCE_MAX)),
     ];
     if let Some(failure) = set.into_iter().find_map(Result::err) {
-        tracing::debug!(%failure, "an option of TCP could not be set");
+        tracing::debug!(%failure, "failed to set a TCP socket option");
     }
     Ok(socket)
 }
 
-/// Time limit for one edge, from TCP to the finished channel, including a bootstrap and a service connection if needed.
-/// It is shorter than a client's limit for connecting, which leaves time for another edge.
+/// Timeout for one edge, from the TCP connect to the established channel, including a bootstrap and a service
+/// connection if needed. Shorter than a client's connect timeout, which leaves time to try another edge.
 const EDGE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The uplink to one NSCL.
@@ -74,7 +74,7 @@ pub struct NsclUplink {
     authority: String,
     edges: Mutex<Edges>,
     secure: Arc<dyn MidConnector>,
-    /// True if the last edge that answered refused the root key.
+    /// True if the last edge that responded rejected the root key.
     key_refused: AtomicBool,
 }
 
@@ -91,8 +91,8 @@ impl NsclUplink {
         }
     }
 
-    /// Returns true if the NSCL refuses the root key of this node, or has revoked it. This shows with the next channel:
-    /// at once if the gateway polls, because a revocation closes the channel of the poll.
+    /// Returns true if the NSCL rejects this node's root key, or has revoked it. This is detected when the next channel
+    /// is opened, which is immediately if the gateway polls, because a revocation closes the poll's channel.
     pub fn is_key_refused(&self) -> bool {
         self.key_refused.load(Ordering::Relaxed)
     }
@@ -113,7 +113,7 @@ impl NsclUplink {
                     if is_root_refused(&error) {
                         self.key_refused.store(true, Ordering::Relaxed);
                     }
-                    tracing::debug!(edge, %error, "an edge of the NSCL was not reached");
+                    tracing::debug!(edge, %error, "failed to connect to an NSCL edge");
                     failure = io::Error::new(error.kind(), format!("{edge}: {error}"));
                 }
             }
@@ -138,7 +138,7 @@ mod tests {
     use tokio::net::TcpListener;
 
     #[test]
-    fn an_uplink_covers_the_nscl_and_nobody_else() {
+    fn an_uplink_covers_only_the_nscl() {
         let uplink = NsclUplink::new("http", "NSCL.example.com", &[], Arc::new(PlainConnector));
         assert!(uplink.covers("http", "nscl.example.com:80"));
         assert!(!uplink.covers("http", "nscl.example.com:8080"));
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_next_edge_is_called_when_one_is_not_there() {
+    async fn the_next_edge_is_tried_when_one_is_unreachable() {
         let gone = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let there = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let edges = [&gone, &there].map(|listener| listener.local_addr().expect("bound").to_string());

@@ -1,19 +1,19 @@
-//! The demo: a sample ETSI M2M scenario, run against a live SCL. Prints every request with its real response and ends
-//! with an error at the first response that is not the expected one.
+//! The demo: a sample ETSI M2M scenario, run against a live SCL. Prints every request with its real response, and fails
+//! at the first unexpected response.
 //!
 //! The parties are an energy supplier's network application (mIa), a gateway at a customer's site that registers as an
-//! SCL (mId), and a manufacturer's network application. The demo speaks for all of them, so the SCL must trust `From`
-//! (open mode). The heating and the smart meter are device applications: they register with the gateway over dIa, out
-//! of sight of the network. Creating an `application` below an scl would be FORBIDDEN here (the request would arrive
-//! over mId; only an announcement may be created there), so the gateway keeps their measurements in containers below
-//! its own scl.
+//! SCL (mId), and a manufacturer's network application. The demo acts as all of them, so the SCL must trust `From`
+//! (open mode). The heating and the smart meter are device applications: they register with the gateway over dIa and
+//! are not visible to the network. Creating an `application` below an scl would be FORBIDDEN here (the request would
+//! arrive over mId; only an announcement may be created there), so the gateway stores their measurements in containers
+//! below its own scl.
 //!
-//! Names carry a random suffix, so the demo can be repeated and several people can run it at once. A run that completes
-//! deletes its resources; a run that fails leaves them for inspection until they expire.
+//! Names carry a random suffix, so the demo can be repeated and several people can run it concurrently. A run that
+//! completes deletes its resources; a run that fails leaves them for inspection until they expire.
 //!
-//! In reading order: the scenario below, `gateway` with its second half where a gateway takes part, `device` and `sensor` with
-//! devices of TR-069 and LwM2M, `body` with the request bodies, `step` for one request and its expected response, `listener` for
-//! the application that receives notifies, `print` for the output.
+//! In reading order: the scenario below, `gateway` for the part with a real gateway, `device` and `sensor` for the
+//! TR-069 and LwM2M devices, `body` for the request bodies, `step` for one request and its expected response,
+//! `listener` for the application that receives notifications, `print` for the output.
 
 pub use crate::renamed::roles::demo::*;
 
@@ -39,31 +39,31 @@ use rand::distr::Alphanumeric;
 use std::{io, net::SocketAddr, time::Duration};
 use step::{JSON, Player, Request, TEXT, XML};
 
-/// Reason why the demo ended early.
+/// Reason why the demo failed.
 #[derive(Debug, thiserror::Error)]
 pub enum DemoError {
     /// The address is not `http://host[:port]/path`.
-    #[error("not the address of an sclBase, such as http://127.0.0.1:8080/m2m: {given}")]
+    #[error("invalid URL {given:?}; expected the URL of an sclBase, such as http://127.0.0.1:8080/m2m")]
     Address {
         /// The given address.
         given: String,
     },
     /// The demo cannot listen for notifications.
-    #[error("failed to listen on the loopback")]
+    #[error("failed to listen on the loopback interface")]
     Listen(#[source] io::Error),
     /// The output could not be written.
-    #[error("failed to write")]
+    #[error("failed to write the output")]
     Print(#[from] io::Error),
-    /// A request got no answer.
-    #[error("{step}: no answer")]
+    /// A request received no response.
+    #[error("{step}: no response")]
     NoAnswer {
         /// The step.
         step: String,
-        /// Why.
+        /// The cause.
         #[source]
         source: SendError,
     },
-    /// A response differs from the one that the standard asks for.
+    /// A response differs from the one that the standard requires.
     #[error("{step}: expected {expected}, got {answer}")]
     Unexpected {
         /// The step.
@@ -87,12 +87,12 @@ pub enum DemoError {
     },
 }
 
-/// Time limits of the demo.
+/// Timeouts of the demo.
 #[derive(Clone, Copy, Debug)]
 struct TimeLimits {
     /// For a notification of a measurement.
     notification: Duration,
-    /// For a changed access right to take effect everywhere; rights are cached for at most a second.
+    /// For a changed accessRight to take effect everywhere; permissions are cached for at most a second.
     right: Duration,
 }
 
@@ -103,11 +103,11 @@ impl Default for TimeLimits {
 }
 
 /// Runs the scenario against the SCL whose sclBase is `base_url` (`http://127.0.0.1:8080/m2m`), which must be in open
-/// mode and able to reach this machine's loopback. Prints to standard output, in colour on a terminal unless `NO_COLOR`
-/// is set. With a `gateway`, its half of the scenario follows.
+/// mode and able to reach this machine's loopback interface. Prints to standard output, in color on a terminal unless
+/// `NO_COLOR` is set. If `gateway` is given, the gateway part of the scenario follows.
 ///
 /// # Errors
-/// [`DemoError`]: the first step that did not go as the standard says.
+/// [`DemoError`]: the first step that did not behave as the standard specifies.
 pub fn play<'a>(
     base_url: &'a str,
     gateway: Option<&'a Participant>,
@@ -115,8 +115,8 @@ pub fn play<'a>(
     play_with(base_url, gateway, None)
 }
 
-/// Does the same, and then has a device managed. `devices`: the address at which an edge of the SCL takes managed devices
-/// without passwords.
+/// Runs the same scenario as `play`, followed by the device management part. `devices` is the address at which an edge
+/// of the SCL accepts managed devices without passwords.
 ///
 /// # Errors
 /// [`DemoError`].
@@ -128,7 +128,8 @@ pub fn play_with<'a>(
     play_with_ports(base_url, gateway, DevicePorts { cwmp: devices, coap: None })
 }
 
-/// The addresses at which an edge takes devices without passwords. A device takes part for each that is there.
+/// The addresses at which an edge accepts devices without passwords. A simulated device takes part for each address
+/// that is set.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct DevicePorts {
     pub(super) cwmp: Option<SocketAddr>,
@@ -197,7 +198,7 @@ async fn perform(
     if let Some(edge) = ports.coap {
         sensor::play(&mut player, &cast, edge, patience).await?;
     }
-    player.say("The flow is complete: every answer was the expected one.")?;
+    player.say("The demo is complete: every response was as expected.")?;
     Ok(())
 }
 
@@ -207,8 +208,8 @@ async fn register(player: &mut Player, cast: &Cast) -> Result<(), DemoError> {
     let applications = format!("{}/applications", cast.base);
     player.begin(
         "The energy supplier's network application registers",
-        "It creates an application resource in the network's SCL over mIa. From says who asks (the requestingEntity); \
-         from now on it is this resource's URI.",
+        "It creates an application resource in the network's SCL over mIa. From identifies the requestingEntity; \
+         from now on, the supplier sends this resource's URI in it.",
     )?;
     let body = body::application(id(&supplier));
     player.expect(&[201], Request::post(&supplier, &applications, XML, body)).await?;
@@ -227,9 +228,9 @@ async fn keep_measurements(player: &mut Player, cast: &Cast) -> Result<(), DemoE
     let supplier = cast.supplier();
     let gateway = cast.gateway();
     player.begin(
-        "The gateway says who may do what",
+        "The gateway defines the permissions",
         "An accessRight holds permissions for the resources that refer to it, and selfPermissions for itself. The \
-         gateway keeps all rights, the supplier may READ. Whoever is not named is answered as if nothing was there.",
+         gateway has all permissions, and the supplier has READ. To anyone else, the resources appear not to exist.",
     )?;
     let body = body::access_right(Some("metering"), &gateway, &[&supplier]);
     let rights = format!("{gateway}/accessRights");
@@ -237,16 +238,16 @@ async fn keep_measurements(player: &mut Player, cast: &Cast) -> Result<(), DemoE
 
     for device in ["heating", "smart-meter"] {
         player.begin(
-            &format!("The gateway makes a container for the {device}"),
-            "An application below an scl would be FORBIDDEN: only announcements stand there. What the devices measure \
-             goes into containers below the gateway's scl. accessRightID refers to the right; of the instances the \
-             SCL keeps the newest hundred.",
+            &format!("The gateway creates a container for the {device}"),
+            "An application below an scl would be FORBIDDEN: only announcements are allowed there. The devices' \
+             measurements go into containers below the gateway's scl. accessRightID refers to the accessRight, and \
+             the SCL keeps the newest 100 instances.",
         )?;
         let body = body::container(device, &format!("{rights}/metering"));
         player.expect(&[201], Request::post(&gateway, &format!("{gateway}/containers"), XML, body)).await?;
     }
 
-    player.begin("The heating reports", "A contentInstance, here as XML; the SCL gives it its name.")?;
+    player.begin("The heating sends a measurement", "A contentInstance, here as XML; the SCL assigns its name.")?;
     let instances = format!("{gateway}/containers/heating/contentInstances");
     let body = body::content_instance("21.5 Cel");
     player.expect(&[201], Request::post(&gateway, &instances, XML, body)).await?;
@@ -264,25 +265,25 @@ async fn notify(
     let instances = format!("{gateway}/containers/smart-meter/contentInstances");
     player.begin(
         "The supplier subscribes to the smart meter",
-        "A subscription needs READ on what it watches. contact is where this demo listens.",
+        "A subscription needs READ on the subscribed resource. contact is the URL at which this demo listens.",
     )?;
     let body = body::subscription("watch", &listener.contact());
     player.expect(&[201], Request::post(&supplier, &format!("{instances}/subscriptions"), XML, body)).await?;
 
     let [first, second, third] = MEASUREMENTS;
-    player.begin("The smart meter measures: XML", "The same kind of instance as the heating's.")?;
+    player.begin("The smart meter sends XML", "The same kind of instance as the heating's.")?;
     let body = body::content_instance(first);
     player.expect(&[201], Request::post(&gateway, &instances, XML, body)).await?;
-    player.begin("The smart meter measures: JSON", "The same resource as JSON; the answer is JSON too.")?;
+    player.begin("The smart meter sends JSON", "The same resource as JSON; the response is JSON too.")?;
     let body = body::content_instance_json(second);
     player.expect(&[201], Request::post(&gateway, &instances, JSON, body)).await?;
-    player.begin("The smart meter measures: raw", "Any other media type is the content itself.")?;
+    player.begin("The smart meter sends raw content", "With any other media type, the body is the content.")?;
     player.expect(&[201], Request::post(&gateway, &instances, TEXT, third.to_owned())).await?;
 
     player.begin(
         "The supplier is notified",
-        "The SCL posts a notify for each change, or one for several; its representation is base64, shown decoded. It \
-         is promised at least once and in order.",
+        "The SCL posts a notification for each change, or one for several; its representation is base64, shown decoded. \
+         Notifications are delivered at least once and in order.",
     )?;
     player.expect_notifications(listener, &MEASUREMENTS, patience.notification).await
 }
@@ -295,26 +296,26 @@ async fn refuse_and_grant(player: &mut Player, cast: &Cast, patience: TimeLimits
     let latest = format!("{instances}/latest");
 
     player
-        .begin("The meter's manufacturer registers", "Another network application, with no rights here.")?;
+        .begin("The meter's manufacturer registers", "Another network application, with no permissions here.")?;
     let body = body::application(id(&manufacturer));
     let applications = format!("{}/applications", cast.base);
     player.expect(&[201], Request::post(&manufacturer, &applications, XML, body)).await?;
 
     player.begin(
-        "The manufacturer is refused",
-        "No permission names it, so it may not even learn that the container exists: STATUS_NOT_FOUND.",
+        "The manufacturer is denied access",
+        "It has no permission at all, so it may not even learn that the container exists: STATUS_NOT_FOUND.",
     )?;
     player.expect(&[404], Request::get(&manufacturer, &latest)).await?;
 
     player.begin(
         "The supplier may not write",
-        "A permission names it, but without CREATE: it knows the resource and is told STATUS_PERMISSION_DENIED (401).",
+        "It has a permission, but not CREATE, so it may see the resource and gets STATUS_PERMISSION_DENIED (401).",
     )?;
     player.expect(&[401], Request::post(&supplier, &instances, TEXT, "0 kWh".to_owned())).await?;
 
     player.begin(
-        "The gateway gives the manufacturer READ",
-        "An UPDATE of the accessRight, which selfPermissions allow the gateway. Everything that refers to it follows.",
+        "The gateway grants the manufacturer READ",
+        "An UPDATE of the accessRight, which selfPermissions allow. It applies to every resource that refers to it.",
     )?;
     let body = body::access_right(None, &gateway, &[&supplier, &manufacturer]);
     let right = format!("{gateway}/accessRights/metering");
@@ -322,11 +323,11 @@ async fn refuse_and_grant(player: &mut Player, cast: &Cast, patience: TimeLimits
 
     player.begin(
         "The manufacturer reads the latest measurement",
-        "Rights are cached for at most a second, so it may have to ask again.",
+        "Permissions are cached for at most a second, so the request may need a retry.",
     )?;
     player.until(200, Request::get(&manufacturer, &latest), patience.right).await?;
 
-    player.begin("The same, raw", "Below an instance, content is addressed by itself.")?;
+    player.begin("The manufacturer reads the raw content", "The content of an instance has its own address.")?;
     let answer = player.expect(&[200], Request::get(&manufacturer, &format!("{latest}/content"))).await?;
     let [.., last] = MEASUREMENTS;
     player.compare(&answer, last)
@@ -337,9 +338,9 @@ async fn clean_up(player: &mut Player, cast: &Cast) -> Result<(), DemoError> {
     let gateway = cast.gateway();
     let manufacturer = cast.manufacturer();
     player.begin(
-        "Everybody leaves",
-        "The subscription goes first, or its subscriber would get a last notify. Deleting the scl takes the rights and \
-         containers below it along.",
+        "All parties deregister",
+        "The subscription is deleted first, or its subscriber would get a final notification. Deleting the scl also \
+         deletes the accessRights and containers below it.",
     )?;
     let watch = format!("{gateway}/containers/smart-meter/contentInstances/subscriptions/watch");
     for (from, path) in

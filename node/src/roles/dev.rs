@@ -1,8 +1,7 @@
-//! `banyan dev`: three nodes, an edge and a gateway in one process on the loopback interface, for a first try and for
-//! tests.
+//! `banyan dev`: three nodes, an edge and a gateway in one process on the loopback interface, for evaluation and tests.
 //!
-//! It runs the same parts as a cluster, by default with throw-away data. Every client that reaches the port is taken to
-//! be whoever it claims to be, so do not run anything important this way.
+//! The command runs the same components as a real cluster, by default with temporary data. Clients are not
+//! authenticated, so do not run anything important this way.
 
 mod greeting;
 mod provision;
@@ -46,9 +45,10 @@ use tokio::{
 
 const NODES: usize = 3;
 const SHARDS: u64 = 4;
-/// Less than for a member of a cluster, since a trial writes little: three new log files and some state.
+/// Lower than for a real cluster member, because a development cluster writes little: three new log files and some
+/// state.
 const FREE_BYTES_MIN: u64 = 64 << 20;
-/// Time limit for the start: a debug build that replays a long log is slow.
+/// Startup timeout, which is generous because a debug build is slow to replay a long log.
 const READY_WITHIN: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(50);
 /// The gateway's M2M-Node-ID and the index of its root key.
@@ -57,13 +57,13 @@ const KMR_INDEX: u32 = 1;
 /// SCL-ID and URI of the gateway. The host name is never resolved, because the gateway polls.
 const GATEWAY: &str = "gateway";
 const GATEWAY_URI: &str = "http://gateway.example.net";
-/// Origins of web pages that may send requests: those that are developed on this machine.
+/// Allowed CORS origins: web pages under development on this machine.
 const PAGES: [&str; 2] = ["http://localhost:*", "http://127.0.0.1:*"];
-/// Address for MQTT if none is chosen.
+/// Default MQTT address.
 const MQTT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 1883);
 /// User name for the console.
 const PERSON: &str = "dev";
-/// File with the nodes' ports, in a folder that is kept: members know each other by these ports.
+/// File in a persistent data directory that stores the nodes' ports, by which the members identify each other.
 const PORTS: &str = "ports";
 
 /// Options of `banyan dev`.
@@ -72,9 +72,9 @@ pub struct Arguments {
     /// Address of the edge.
     #[arg(long, value_name = "[HOST:]PORT", default_value = "127.0.0.1:8080", value_parser = address)]
     listen: SocketAddr,
-    /// A `host[:port]` that addresses this SCL; may be given several times. Default: the loopback address in
-    /// `--listen`; with `--data` or another address every authority, and then no other SCL with the same sclBase can be
-    /// addressed through this one. Only used when the data is new.
+    /// A `host[:port]` that addresses this SCL; may be repeated. Default: the loopback address in `--listen`. With
+    /// `--data` or a non-loopback address, the default is any authority, and other SCLs with the same sclBase then
+    /// cannot be addressed through this one. Only used when the data directory is initialized.
     #[arg(long = "authority", value_name = "HOST[:PORT]")]
     authorities: Vec<String>,
     /// Address of the gateway for device applications (dIa).
@@ -83,26 +83,27 @@ pub struct Arguments {
     /// Address of the console.
     #[arg(long, value_name = "[HOST:]PORT", default_value = "127.0.0.1:0", value_parser = address)]
     console: SocketAddr,
-    /// Address for devices that are managed by TR-069. Without it there is none. A device's user, or else its serial number, is
-    /// its scl.
+    /// Address for TR-069 devices; disabled if omitted. A device's scl is named after its user name, or else its serial
+    /// number.
     #[arg(long, value_name = "[HOST:]PORT", value_parser = address)]
     devices: Option<SocketAddr>,
     /// Address for MQTT. Default: 127.0.0.1:1883, or another port if that one is in use.
     #[arg(long, value_name = "[HOST:]PORT", value_parser = address)]
     mqtt: Option<SocketAddr>,
-    /// Address for plain CoAP and LwM2M, over UDP and TCP; usually port 5683. Without it there is none.
+    /// Address for plain CoAP and LwM2M over UDP and TCP, usually on port 5683; disabled if omitted.
     #[arg(long, value_name = "[HOST:]PORT", value_parser = address)]
     coap: Option<SocketAddr>,
-    /// Address for the same over DTLS, with the keys of `banyan ctl device add`; usually port 5684.
+    /// Address for CoAP and LwM2M over DTLS, usually on port 5684, with the keys from `banyan ctl device add`.
     #[arg(long, value_name = "[HOST:]PORT", value_parser = address)]
     coaps: Option<SocketAddr>,
-    /// SCL-ID; choose different IDs for SCLs that register with each other. Only used when the data is new.
+    /// SCL-ID; use different IDs for SCLs that register with each other. Only used when the data directory is
+    /// initialized.
     #[arg(long, default_value = "nscl", value_name = "ID")]
     scl_id: String,
-    /// Keep the data in this folder. Default: the data is deleted at exit.
-    #[arg(long, value_name = "FOLDER")]
+    /// Keep the data in this directory. Default: the data is deleted on exit.
+    #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Let every originator of oneM2M do everything, as scripts for servers without access control expect.
+    /// Disable oneM2M access control, for scripts written for servers that have none.
     #[arg(long)]
     open: bool,
     /// Run the demo against this cluster, then exit.
@@ -113,32 +114,33 @@ pub struct Arguments {
     verbose: bool,
 }
 
-/// Warnings without those that are no news here: open mode, and parts that lose each other when all of them stop.
+/// Logs warnings, except those that are expected here: open mode, and components that lose their connections during
+/// shutdown.
 const QUIET: &str =
     "warn,banyan_edge::run=error,banyan_client::link=error,banyan::rpc=error,banyan::roles::node=error";
 
-/// Parses `8081`, `localhost:8081` or `127.0.0.1:8081`. A port alone is on the loopback.
+/// Parses `8081`, `localhost:8081` or `127.0.0.1:8081`. A bare port means the loopback address.
 fn address(text: &str) -> Result<SocketAddr, &'static str> {
     if let Ok(port) = text.parse() {
         return Ok((Ipv4Addr::LOCALHOST, port).into());
     }
     let mut addresses: Vec<SocketAddr> = text.to_socket_addrs().map(Iterator::collect).unwrap_or_default();
-    // `localhost` may be ::1 as well, which fewer clients try.
+    // Prefer IPv4: `localhost` may also resolve to ::1, which fewer clients try.
     addresses.sort_by_key(SocketAddr::is_ipv6);
     addresses
         .first()
         .copied()
-        .ok_or("must be a port, or an address of this machine with a port: localhost:8081")
+        .ok_or("expected a port, or a local address with a port, such as localhost:8081")
 }
 
 impl Arguments {
-    /// Default log directives: the greeting is the first thing on the terminal.
+    /// Returns the default log directives, which are quiet so that the startup banner is the first output.
     pub fn log_filter(&self) -> &'static str {
         if self.verbose { "info" } else { QUIET }
     }
 
-    /// Returns the authorities that address this SCL. A loopback address has no other names; kept data may have been
-    /// founded with different authorities.
+    /// Returns the authorities that address this SCL. A loopback address has no other names; persistent data may have
+    /// been initialized with different authorities.
     fn authorities(&self, listens: SocketAddr) -> Vec<String> {
         if (self.authorities.is_empty() && self.data.is_some()) || !listens.ip().is_loopback() {
             return self.authorities.clone();
@@ -149,7 +151,7 @@ impl Arguments {
             SocketAddr::V4(address) => address.ip().to_string(),
             SocketAddr::V6(address) => format!("[{}]", address.ip()),
         };
-        // The gateway, the demo and readers of the greeting use these names.
+        // The gateway, the demo and the commands in the startup banner use these names.
         let own = [&address, "localhost"].map(|host| format!("{host}{port}"));
         self.authorities.iter().cloned().chain(own).collect()
     }
@@ -158,12 +160,12 @@ impl Arguments {
 /// Reason why `banyan dev` failed.
 #[derive(Debug, thiserror::Error)]
 pub enum DevError {
-    /// A file operation in the data folder failed.
+    /// A file operation in the data directory failed.
     #[error("failed to {action} {}", path.display())]
     Folder {
         /// The operation.
         action: &'static str,
-        /// The file or folder.
+        /// The file or directory.
         path: PathBuf,
         /// The cause.
         #[source]
@@ -171,60 +173,60 @@ pub enum DevError {
     },
     /// The disk has too little space.
     #[error(
-        "{free_mib} MiB are free for {}, {needed_mib} MiB are needed: make room, or choose a folder on another disk with --data",
+        "only {free_mib} MiB are free for {}, but {needed_mib} MiB are required: free up space, or choose a directory on another disk with --data",
         folder.display()
     )]
     Full {
-        /// The data folder.
+        /// The data directory.
         folder: PathBuf,
         /// Free space in MiB.
         free_mib: u64,
-        /// Needed space in MiB.
+        /// Required space in MiB.
         needed_mib: u64,
     },
-    /// The greeting could not be written.
+    /// The startup banner could not be written.
     #[error("failed to write to the terminal")]
     Print(#[source] io::Error),
     /// No port could be bound.
-    #[error("no port on loopback")]
+    #[error("failed to bind a port on the loopback interface")]
     Port(#[source] io::Error),
-    /// Another program uses the port.
+    /// Another process is using the port.
     #[error("{address} is in use: choose another port with {option}")]
     InUse {
         /// The address.
         address: SocketAddr,
-        /// The option that sets it.
+        /// The option that sets the address.
         option: &'static str,
     },
     /// Signal handlers could not be installed.
-    #[error("signals cannot be waited for")]
+    #[error("failed to install signal handlers")]
     Signal(#[source] io::Error),
     /// The settings of a node are invalid.
-    #[error("configuration")]
+    #[error("invalid configuration")]
     Config(#[from] ConfigError),
     /// A node did not start.
-    #[error("a node does not start")]
+    #[error("failed to start a node")]
     Start(#[from] StartError),
     /// A node failed.
     #[error("a node failed")]
     Node(#[from] RunError),
     /// The edge did not start.
-    #[error("the edge does not start")]
+    #[error("failed to start the edge")]
     Edge(#[source] Box<banyan_edge::StartError>),
     /// The gateway failed.
     #[error("the gateway failed")]
     Gateway(#[source] Box<GatewayError>),
     /// The cluster was not ready in time.
-    #[error("not ready in time: {0}")]
+    #[error("startup timed out: {0}")]
     NotReady(String),
     /// The gateway's root key could not be provisioned.
-    #[error("no keys")]
+    #[error("failed to provision the gateway's root key")]
     Keys(#[source] KeysError),
     /// The demo failed.
     #[error("the demo failed")]
     Demo(#[from] demo::DemoError),
-    /// A part panicked.
-    #[error("a part failed: {0}")]
+    /// A component panicked or exited unexpectedly.
+    #[error("a component failed: {0}")]
     Part(String),
 }
 
@@ -234,7 +236,7 @@ impl From<banyan_edge::StartError> for DevError {
     }
 }
 
-/// Returns true if the cause is a port that another program uses.
+/// Returns true if the cause is a port that another process is using.
 fn is_in_use(error: &(dyn Error + 'static)) -> bool {
     causes(error).any(|cause| {
         let io = cause.downcast_ref::<io::Error>();
@@ -272,7 +274,7 @@ async fn serve(arguments: &Arguments, folder: &Path, stop: impl Future<Output = 
     };
     let (people, password) = provision::people(folder)?;
     let edge = bind_edge(arguments, edge_config(arguments, &addresses, people)).await;
-    // Kept data has the authorities of its first start.
+    // Persistent data keeps the authorities from its first start.
     let edge = edge.map(|edge| edge.with_authorities(arguments.authorities.clone()));
     let edge = edge.map_err(|error| match error {
         banyan_edge::StartError::Listen { address, .. } if is_in_use(&error) => {
@@ -309,7 +311,7 @@ async fn serve(arguments: &Arguments, folder: &Path, stop: impl Future<Output = 
         let checked = config.check()?;
         let store = node::open(&checked.data, checked.storage.clone()).await?;
         if let DiskHealth::Short { free_bytes } = store.disk() {
-            // Such nodes would never get ready.
+            // The nodes would never become ready on this disk.
             let free_mib = free_bytes >> 20;
             let needed_mib = FREE_BYTES_MIN >> 20;
             return Err(DevError::Full { folder: folder.to_owned(), free_mib, needed_mib });
@@ -334,7 +336,7 @@ async fn serve(arguments: &Arguments, folder: &Path, stop: impl Future<Output = 
     let mut gateways: JoinSet<Result<(), DevError>> = JoinSet::new();
     let (end_gateway, gateway_ended) = watch::channel(false);
     let (tell_started, started) = oneshot::channel();
-    // If every authority addresses the NSCL, so does the gateway's, and the two cannot be told apart.
+    // If every authority addresses the NSCL, then so does the gateway's, and the two SCLs cannot be distinguished.
     let has_gateway = !arguments.authorities(listens).is_empty();
     if has_gateway {
         let config = gateway_config(arguments, folder, listens, mid, &provisioning);
@@ -389,17 +391,17 @@ async fn serve(arguments: &Arguments, folder: &Path, stop: impl Future<Output = 
         () = stop => Ok(()),
         played = play => played,
         Some(ended) = gateways.join_next() => Err(match ended {
-            Ok(Ok(())) => DevError::Part("the gateway ended by itself".to_owned()),
+            Ok(Ok(())) => DevError::Part("the gateway exited unexpectedly".to_owned()),
             Ok(Err(error)) => error,
             Err(panic) => DevError::Part(panic.to_string()),
         }),
         Some(ended) = nodes.join_next() => Err(match ended {
-            Ok(Ok(())) => DevError::Part("a node ended by itself".to_owned()),
+            Ok(Ok(())) => DevError::Part("a node exited unexpectedly".to_owned()),
             Ok(Err(error)) => error,
             Err(panic) => DevError::Part(panic.to_string()),
         }),
     };
-    // The gateway stops first, because it deregisters at the NSCL; then the edge, while the nodes can still take its
+    // Stop the gateway first, because it deregisters from the NSCL; then the edge, while the nodes can still accept its
     // results.
     end_gateway.send_replace(true);
     while let Some(ended) = gateways.join_next().await {
@@ -430,7 +432,7 @@ fn node_config(folder: &Path, number: usize, addresses: &[SocketAddr]) -> Config
     }
 }
 
-/// Binds the ports of the edge. If nobody chose the port for MQTT and another program has the usual one, any other will do.
+/// Binds the edge's ports. Falls back to a free port for MQTT if `--mqtt` is not given and the default port is in use.
 async fn bind_edge(
     arguments: &Arguments,
     config: banyan_edge::Config,
@@ -448,14 +450,14 @@ async fn bind_edge(
 }
 
 fn edge_config(arguments: &Arguments, nodes: &[SocketAddr], people: PathBuf) -> banyan_edge::Config {
-    // The demo has devices of its own.
+    // The demo simulates devices, which need these listeners.
     let for_demo = arguments.demo.then_some((Ipv4Addr::LOCALHOST, 0).into());
     let devices = arguments.devices.or(for_demo);
     banyan_edge::Config {
         listen: Some(arguments.listen),
         admin: Some(arguments.console),
         console: banyan_edge::config::Console { people: Some(people), ..Default::default() },
-        // They are on this machine, and some clients return no cookie to an address without a name.
+        // The devices are on this machine, and some clients return no cookie to a bare IP address.
         devices: banyan_edge::config::Devices { listen: devices, direct: true, ..Default::default() },
         coap: banyan_edge::config::Coap {
             listen: arguments.coap.or(for_demo),
@@ -487,7 +489,8 @@ fn edge_config(arguments: &Arguments, nodes: &[SocketAddr], people: PathBuf) -> 
     }
 }
 
-/// Settings of the gateway. It polls, like a gateway behind NAT. `mid`: the edge's address for other SCLs.
+/// Returns the gateway's settings. The gateway polls, as it would behind NAT. `mid` is the edge's address for other
+/// SCLs.
 fn gateway_config(
     arguments: &Arguments,
     folder: &Path,
@@ -544,7 +547,7 @@ async fn wait_registered(
     })
 }
 
-/// Binds the nodes' ports. A folder that is kept has them written down.
+/// Binds the nodes' ports, and records them in the data directory so that a restart reuses them.
 async fn listeners(folder: &Path) -> Result<Vec<TcpListener>, DevError> {
     let file = folder.join(PORTS);
     let failed = |action: &'static str| {
@@ -557,7 +560,7 @@ async fn listeners(folder: &Path) -> Result<Vec<TcpListener>, DevError> {
         Err(error) => return Err(failed("read")(error)),
     };
     if ports.len() != NODES {
-        let error = io::Error::new(io::ErrorKind::InvalidData, "must hold three ports");
+        let error = io::Error::new(io::ErrorKind::InvalidData, "expected three port numbers");
         return Err(failed("read")(error));
     }
     let mut listeners = Vec::new();
@@ -573,7 +576,7 @@ async fn listeners(folder: &Path) -> Result<Vec<TcpListener>, DevError> {
     Ok(listeners)
 }
 
-/// Waits until every node is ready and the edge answers for the cluster.
+/// Waits until every node is ready and the edge serves requests.
 async fn wait_ready(nodes: &[impl Fn() -> Option<String>], url: &str) -> Result<(), DevError> {
     let until = Instant::now() + READY_WITHIN;
     let mut last = String::new();
@@ -593,7 +596,7 @@ async fn wait_ready(nodes: &[impl Fn() -> Option<String>], url: &str) -> Result<
     Err(DevError::NotReady(last))
 }
 
-/// Returns true once the edge has found the cluster; before that it answers every request with 503.
+/// Returns true once the edge has found the cluster; until then the edge responds to every request with 503.
 async fn is_ready(url: &str) -> bool {
     let client = Client::new(ClientConfig::default());
     let request = http::Request::get(url).header(http::header::FROM, url).body(bytes::Bytes::new());
@@ -607,7 +610,7 @@ fn base(url: &str) -> String {
     format!("{url}{}", FoundingSettings::default().scl_base)
 }
 
-/// The data folder; `remove` deletes it unless `keep` is set.
+/// The data directory, which `remove` deletes unless `keep` is set.
 struct Folder {
     path: PathBuf,
     keep: bool,
@@ -620,7 +623,7 @@ impl Folder {
             None => std::env::temp_dir().join(format!("banyan-dev-{:016x}", rand::random::<u64>())),
         };
         fs::create_dir_all(&path).map_err(|source| DevError::Folder {
-            action: "make",
+            action: "create",
             path: path.clone(),
             source,
         })?;
@@ -632,7 +635,7 @@ impl Folder {
             return;
         }
         if let Err(error) = fs::remove_dir_all(&self.path) {
-            tracing::warn!(folder = %self.path.display(), %error, "throw-away data is left behind");
+            tracing::warn!(folder = %self.path.display(), %error, "failed to delete the temporary data directory");
         }
     }
 }
@@ -642,7 +645,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_port_alone_is_on_the_loopback() {
+    fn a_bare_port_means_the_loopback_address() {
         for (text, expected) in [
             ("8081", Some("127.0.0.1:8081")),
             ("localhost:8081", Some("127.0.0.1:8081")),
@@ -658,7 +661,7 @@ mod tests {
     }
 
     #[test]
-    fn throw_away_data_on_the_loopback_knows_its_own_names() {
+    fn temporary_data_on_loopback_uses_the_loopback_authorities() {
         let arguments = |data: Option<&str>, authorities: &[&str]| Arguments {
             open: false,
             listen: ([127, 0, 0, 1], 0).into(),
@@ -677,7 +680,7 @@ mod tests {
         let own = |text: &str| arguments(None, &[]).authorities(text.parse().expect("an address"));
         assert_eq!(own("127.0.0.1:8080"), ["127.0.0.1:8080", "localhost:8080"]);
         assert_eq!(own("[::1]:80"), ["[::1]", "localhost"]);
-        assert!(own("0.0.0.0:8080").is_empty(), "nobody knows by which name it is reached");
+        assert!(own("0.0.0.0:8080").is_empty(), "the host names of a wildcard address are unknown");
         let listens = "127.0.0.1:8080".parse().expect("an address");
         assert!(arguments(Some("kept"), &[]).authorities(listens).is_empty());
         for data in [None, Some("kept")] {

@@ -1,7 +1,7 @@
 //! `banyan gateway`: a GSCL in one process, with its own tree (one replica on the same engine as a cluster's), dIa for
 //! device applications, and the registration at the NSCL.
 //!
-//! Stop order: first deregister, while both connections still work, then close dIa, then the tree.
+//! Shutdown order: deregister while both connections still work, then close dIa, then stop the tree.
 
 pub use crate::renamed::roles::gateway::*;
 
@@ -42,10 +42,10 @@ use tokio::{
     time::timeout,
 };
 
-/// Time that open connections to the admin port get to finish.
+/// Grace period for open connections to the admin port at shutdown.
 const ADMIN_END: Duration = Duration::from_millis(500);
 
-/// File in the gateway's folder that keeps a bootstrapped root key.
+/// File in the gateway's data directory that stores a bootstrapped root key.
 const ROOT_KEY: &str = "kmr.toml";
 
 /// Options of `banyan gateway`.
@@ -57,10 +57,10 @@ pub struct Arguments {
     /// Check the settings and exit.
     #[arg(long)]
     check: bool,
-    /// Print the settings in force as a settings file, with all defaults as comments, and exit.
+    /// Print the effective settings as a settings file, with all defaults as comments, and exit.
     #[arg(long)]
     print_config: bool,
-    /// Ask the running gateway with these settings whether it is ready, and exit.
+    /// Check whether the gateway that is running with these settings is ready, and exit.
     #[arg(long)]
     ready: bool,
 }
@@ -74,7 +74,7 @@ impl Arguments {
         Ok(Config::load(&self.config)?.workers())
     }
 
-    /// Returns true if the gateway only answers a question about itself.
+    /// Returns true if the command only checks or prints something and then exits.
     pub fn ends_at_once(&self) -> bool {
         self.check || self.print_config || self.ready
     }
@@ -87,7 +87,7 @@ pub enum GatewayError {
     #[error("not ready")]
     NotReady(#[from] banyan_edge::ready::NotReady),
     /// The settings are invalid.
-    #[error("configuration")]
+    #[error("invalid configuration")]
     Config(#[from] ConfigError),
     /// A port could not be bound.
     #[error("failed to listen on {address}")]
@@ -98,29 +98,29 @@ pub enum GatewayError {
         #[source]
         source: io::Error,
     },
-    /// The tree did not start.
-    #[error("the tree does not start")]
+    /// The embedded node did not start.
+    #[error("failed to start the embedded node")]
     Start(#[from] StartError),
-    /// The tree failed.
-    #[error("the tree failed")]
+    /// The embedded node failed.
+    #[error("the embedded node failed")]
     Node(#[from] RunError),
     /// dIa did not start.
-    #[error("dIa does not start")]
+    #[error("failed to start the dIa listener")]
     Edge(#[source] Box<banyan_edge::StartError>),
     /// TLS with pre-shared keys could not be set up.
-    #[error("TLS with pre-shared keys")]
+    #[error("failed to set up TLS with pre-shared keys")]
     Psk(#[from] PskError),
     /// The stored root key from a bootstrap could not be read.
-    #[error("the root key cannot be read")]
+    #[error("failed to read the root key")]
     RootKey(#[from] RootKeyError),
-    /// A part of the gateway panicked or ended unexpectedly.
-    #[error("a part of the gateway ended: {0}")]
+    /// A component of the gateway panicked or exited unexpectedly.
+    #[error("a gateway component failed: {0}")]
     Part(String),
     /// Signal handlers could not be installed.
-    #[error("signals cannot be waited for")]
+    #[error("failed to install signal handlers")]
     Signal(#[source] io::Error),
     /// Standard output cannot be written.
-    #[error("the answer cannot be printed")]
+    #[error("failed to write to standard output")]
     Print(#[source] io::Error),
 }
 
@@ -157,10 +157,10 @@ async fn run_until_signal(arguments: Arguments) -> Result<(), GatewayError> {
     }
     config.check()?;
     if arguments.check {
-        return output::print("settings are sound\n").map_err(GatewayError::Print);
+        return output::print("settings are valid\n").map_err(GatewayError::Print);
     }
     let stop = signals::stop().map_err(GatewayError::Signal)?;
-    // The receiver is dropped at once: a signal-driven run does not need the addresses.
+    // The receiver is dropped immediately, because this caller does not need the addresses.
     serve(config, stop, oneshot::channel().0).await
 }
 
@@ -237,14 +237,14 @@ pub async fn serve(
     if let Some(mut admin) = admin
         && timeout(ADMIN_END, &mut admin).await.is_err()
     {
-        // A scraper's open connection must not hold the process.
+        // A scraper's open connection must not keep the process alive.
         admin.abort();
     }
     tracing::info!("gateway stopped");
     ends.into_iter().collect()
 }
 
-/// Returns the factory of secure mId channels.
+/// Returns the mId connector for the configured protection.
 fn secure(checked: &ValidConfig) -> Result<Arc<dyn MidConnector>, GatewayError> {
     let nscl = checked.nscl_authority.split(':').next().unwrap_or_default();
     let scl_id = &checked.gateway.scl_id;
@@ -267,7 +267,7 @@ fn spawn<E: Into<GatewayError>>(part: impl Future<Output = Result<(), E>> + Send
     set
 }
 
-/// Waits for a part to end. An ended part was asked to stop before.
+/// Waits for a component to exit. Returns `Ok` immediately if it has already been joined.
 async fn joined(part: &mut Part) -> Result<(), GatewayError> {
     match part.join_next().await {
         Some(Err(panic)) => Err(GatewayError::Part(panic.to_string())),
@@ -277,7 +277,7 @@ async fn joined(part: &mut Part) -> Result<(), GatewayError> {
 }
 
 fn unasked(ended: Result<(), GatewayError>) -> GatewayError {
-    ended.err().unwrap_or_else(|| GatewayError::Part("though nobody asked for it".to_owned()))
+    ended.err().unwrap_or_else(|| GatewayError::Part("it exited unexpectedly".to_owned()))
 }
 
 /// Resolves once the value is `true`, or once the sender is dropped.
@@ -307,7 +307,7 @@ struct GatewayProbe {
 impl Probe for GatewayProbe {
     fn not_ready(&self) -> Option<String> {
         let why = match (self.uplink.is_key_refused(), self.status.is_registered()) {
-            (true, _) => Some("the NSCL refuses the root key of this node"),
+            (true, _) => Some("the NSCL rejects the root key of this node"),
             (false, false) => Some("not registered at the NSCL"),
             (false, true) => None,
         };
@@ -319,12 +319,12 @@ impl Probe for GatewayProbe {
         let is_refused = self.uplink.is_key_refused();
         page.gauge(
             "gateway_registered",
-            "Whether the NSCL knows this SCL and the way to it.",
+            "Whether this SCL is registered at the NSCL and reachable from it.",
             u64::from(is_registered),
         )?;
         page.gauge(
             "gateway_key_refused",
-            "Whether the NSCL refuses the root key of this node.",
+            "Whether the NSCL rejects the root key of this node.",
             u64::from(is_refused),
         )?;
         self.node.write_metrics(page)?;

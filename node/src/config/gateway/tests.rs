@@ -1,4 +1,4 @@
-//! Settings of a gateway as an operator writes them.
+//! Tests of gateway settings, written as an operator would write them.
 
 use super::*;
 use std::fs;
@@ -41,14 +41,14 @@ fn everything_is_checked_before_anything_is_bound() {
 }
 
 #[test]
-fn old_devices_are_answered_in_their_edition() {
+fn the_edition_setting_is_passed_to_the_edge() {
     use banyan_edge::config::Edition;
     assert!(matches!(config(SOUND).edge(&[]).edition, Edition::V2));
     assert!(matches!(config(&format!("edition = \"1.1.1\"\n{SOUND}")).edge(&[]).edition, Edition::V1));
 }
 
 #[test]
-fn a_point_of_contact_is_for_those_who_believe_everybody() {
+fn a_point_of_contact_requires_open_mode() {
     let closed = SOUND.replace("open = true", "reach.poc = \"http://10.0.0.7:8080\"");
     let entry = "[[credentials]]\nuser = \"meter\"\npassword = \"p\"\nentity = \"/m2m/applications/meter\"";
     check(&format!("{closed}{entry}"), "reach.poc");
@@ -56,7 +56,7 @@ fn a_point_of_contact_is_for_those_who_believe_everybody() {
 }
 
 #[test]
-fn one_thing_protects_mid() {
+fn exactly_one_method_secures_mid() {
     let folder = tempfile::tempdir().expect("a folder");
     let write = |name: &str, text: &str| {
         let file = folder.path().join(name);

@@ -1,4 +1,5 @@
-//! The life of a service connection with a mock edge: a line with the identity replaces TLS, and the keys are given.
+//! Tests of the service connection lifecycle against a mock edge. TLS is replaced by a mock handshake that records the
+//! identity and returns a fixed key.
 
 use super::*;
 use banyan_codec::{Format, encode_message};
@@ -52,7 +53,7 @@ fn later() -> Timestamp {
     Timestamp(clock::now().0 + 60_000)
 }
 
-/// Prepared outcomes of handshakes: whether each succeeds, and the exported key.
+/// A mock handshake with scripted rejections, which records the identities that it is given.
 #[derive(Debug, Default)]
 struct Pretender {
     refuse: Mutex<VecDeque<bool>>,
@@ -73,8 +74,8 @@ impl Handshake for Arc<Pretender> {
     }
 }
 
-/// Starts an edge that answers each `POST` with the next of these connections; returns its address and the number of
-/// responses.
+/// Starts an edge that responds to each `POST` with the next of these parameter sets. Returns its address and the
+/// number of responses.
 async fn edge(answers: Vec<Struct>) -> (String, Arc<AtomicUsize>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("bound").to_string();
@@ -113,7 +114,7 @@ const KMC_255: &str = "kmc/00000000000000ff/1@nscl.example.com";
 const KMC_256: &str = "kmc/0000000000000100/1@nscl.example.com";
 
 #[tokio::test]
-async fn a_service_connection_is_set_up_once_and_its_key_makes_all_channels() {
+async fn a_service_connection_is_set_up_once_and_its_key_secures_all_channels() {
     let pretender = Arc::new(Pretender::default());
     let connected = connected(&pretender);
     let (edge, answered) = edge(vec![params(255, 9, SCL, later())]).await;
@@ -125,7 +126,7 @@ async fn a_service_connection_is_set_up_once_and_its_key_makes_all_channels() {
 }
 
 #[tokio::test]
-async fn a_refused_or_expired_connection_key_leads_back_to_the_root_key() {
+async fn a_rejected_or_expired_connection_key_falls_back_to_the_root_key() {
     let pretender = Arc::new(Pretender::default());
     let connected = connected(&pretender);
     let ended = Timestamp(clock::now().0 - 1);
@@ -142,7 +143,7 @@ async fn a_refused_or_expired_connection_key_leads_back_to_the_root_key() {
 }
 
 #[tokio::test]
-async fn a_refused_root_key_is_a_failure_and_leaves_nothing() {
+async fn a_rejected_root_key_fails_and_leaves_no_connection_key() {
     let pretender = Arc::new(Pretender::default());
     pretender.refuse.lock().push_back(true);
     let connected = connected(&pretender);
@@ -153,7 +154,7 @@ async fn a_refused_root_key_is_a_failure_and_leaves_nothing() {
 }
 
 #[test]
-fn a_key_that_is_not_the_exporters_is_never_used() {
+fn a_key_that_differs_from_the_exported_key_is_never_used() {
     let exporter = Key::new([9; KEY_OCTETS]);
     let said = |params: &Struct| match confirmed(params, &root(), &exporter, SCL) {
         Ok(key) => key.name.to_string(),

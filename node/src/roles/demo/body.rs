@@ -16,7 +16,7 @@ pub(super) fn application(id: &str) -> String {
     )
 }
 
-/// A gateway's SCL. Its link leads nowhere: no request is retargeted to it in this scenario.
+/// A gateway's SCL. Its link is unreachable, which is harmless because no request is retargeted to it in this scenario.
 pub(super) fn scl(id: &str) -> String {
     format!(
         r#"{HEAD}

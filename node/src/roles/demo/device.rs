@@ -1,6 +1,6 @@
-//! The third part of the scenario: a heating's controller that speaks TR-069 is updated through the resource tree.
+//! The third part of the scenario: a TR-069 heating controller gets a firmware update through the resource tree.
 //!
-//! The controller is played here, with just the procedures that the update needs.
+//! The controller is simulated here, with only the RPCs that the update needs.
 
 use super::{
     Cast, DemoError, TimeLimits, body, id,
@@ -16,7 +16,7 @@ const ROOT: &str = "Device.";
 const OLD: &str = "1.0";
 const NEW: &str = "2.0";
 
-/// `edge`: the address at which the edge takes managed devices.
+/// Runs the TR-069 part. `edge` is the address at which the edge accepts managed devices.
 pub(super) async fn play(
     player: &mut Player,
     cast: &Cast,
@@ -28,20 +28,20 @@ pub(super) async fn play(
     let mut controller = Controller::new(edge, id(&scl));
 
     player.begin(
-        "The heating's controller is a managed device",
-        "It speaks TR-069 and no ETSI M2M. An scl stands for it in the tree.",
+        "The heating controller is a managed device",
+        "It uses TR-069, not ETSI M2M. An scl represents it in the tree.",
     )?;
     let scls = format!("{}/scls", cast.base);
     player.expect(&[201], Request::post(&scl, &scls, XML, body::scl(id(&scl)))).await?;
 
-    player.begin("It reports to the edge", "The edge asks it what it is, and writes that below its scl.")?;
+    player.begin("The controller contacts the edge", "The edge queries its device information and stores that below its scl.")?;
     controller.talk(player, &["0 BOOTSTRAP", "1 BOOT"], None).await?;
     let described = format!("{mgmt_objs}/deviceInfo");
     player.until(200, Request::get(&scl, &described), patience.notification).await?;
 
     player.begin(
-        "There is new firmware",
-        "Any server can have the file. Here it is the content of a container.",
+        "New firmware is uploaded",
+        "Any server can host the file. Here it is the content of a container.",
     )?;
     let containers = format!("{scl}/containers");
     let right = body::access_right(Some("files"), &scl, &[]);
@@ -52,8 +52,8 @@ pub(super) async fn play(
     player.expect(&[201], Request::post(&scl, &instances, TEXT, NEW.to_owned())).await?;
 
     player.begin(
-        "The firmware is ordered",
-        "EXECUTE on the mgmtCmd that came with the device. The answer names an execInstance, which tells the end.",
+        "The firmware update is requested",
+        "EXECUTE on the mgmtCmd that was created for the device. The response points to an execInstance, which will report the outcome.",
     )?;
     let url = format!("{}{instances}/latest/content", player.origin());
     let arguments = format!(r#"{{"execReqArgs":{{"execReqArg":[{{"name":"url","value":"{url}"}}]}}}}"#);
@@ -64,33 +64,33 @@ pub(super) async fn play(
         location.and_then(|location| location.find(&mgmt_objs).map(|at| location[at..].to_owned()));
 
     player.begin(
-        "The controller gets the order, fetches the file and restarts",
-        "It reports the end of the transfer with the name of the execInstance.",
+        "The controller receives the command, downloads the file and restarts",
+        "It reports the completed transfer under the name of the execInstance.",
     )?;
     controller.talk(player, &["2 PERIODIC"], None).await?;
     let report = controller.install(player, &scl).await?;
     controller.talk(player, &["1 BOOT", "7 TRANSFER COMPLETE"], Some(report)).await?;
 
-    player.begin("The command has ended", "execStatus is FINISHED, and faultCode 0 means success.")?;
+    player.begin("The command has finished", "execStatus is FINISHED, and faultCode 0 means success.")?;
     let instance = instance.unwrap_or_default();
     let ended = player.expect(&[200], Request::get(&scl, &instance)).await?;
     player.contains(&ended, "FINISHED")?;
-    player.begin("The tree shows the new version", "The edge has asked again after the restart.")?;
+    player.begin("The tree shows the new version", "The edge queried the device again after the restart.")?;
     let answer = player.expect(&[200], Request::get(&scl, &described)).await?;
     player.contains(&answer, &format!("firmwareVersion>{NEW}<"))?;
-    player.begin("The controller leaves", "Its management objects go with its scl.")?;
+    player.begin("The controller is removed", "Its management objects are deleted with its scl.")?;
     player.expect(&[200, 204], Request::delete(&scl, &scl)).await?;
     Ok(())
 }
 
-/// A device that speaks TR-069.
+/// A simulated TR-069 device.
 struct Controller {
     client: Client,
     url: String,
     serial: String,
     firmware: String,
     cookie: Option<HeaderValue>,
-    /// CommandKey and URL of an ordered download.
+    /// CommandKey and URL of a requested download.
     ordered: Option<(String, String)>,
 }
 
@@ -106,7 +106,7 @@ impl Controller {
         }
     }
 
-    /// Opens a session with these events and perhaps a report, and prints the names of the messages.
+    /// Runs a session with these events and an optional report, and prints the names of the messages.
     async fn talk(
         &mut self,
         player: &mut Player,
@@ -210,7 +210,7 @@ impl Controller {
         envelope(&format!("{name}Response"), &content)
     }
 
-    /// Fetches the ordered firmware, whose content is its version, and returns the report.
+    /// Downloads the requested firmware, whose content is its version, and returns the TransferComplete message.
     async fn install(&mut self, player: &Player, from: &str) -> Result<String, DemoError> {
         let (key, url) = self.ordered.take().unwrap_or_default();
         let mut request = http::Request::new(Bytes::new());
@@ -234,7 +234,7 @@ fn envelope(name: &str, content: &str) -> String {
     )
 }
 
-/// Returns the text between two others.
+/// Returns the text between two delimiters.
 fn between<'a>(text: &'a str, before: &str, after: &str) -> Option<&'a str> {
     Some(text.split_once(before)?.1.split_once(after)?.0)
 }

@@ -9,21 +9,21 @@ use super::{
 /// A gateway that takes part in the demo.
 #[derive(Clone, Debug)]
 pub struct Participant {
-    /// `http://host:port` of its dIa.
+    /// `http://host:port` of the gateway's dIa.
     pub origin: String,
-    /// Path of its sclBase.
+    /// Path of the gateway's sclBase.
     pub base: String,
-    /// Its SCL-ID.
+    /// The gateway's SCL-ID.
     pub id: String,
     /// SCL-ID of the SCL in the network.
     pub nscl_id: String,
-    /// Origin under which other SCLs address it.
+    /// Origin at which other SCLs address the gateway.
     pub public_uri: String,
-    /// securityConnectionId of its service connection.
+    /// securityConnectionId of the gateway's service connection.
     pub service_connection: String,
 }
 
-/// A measurement of the device application, and a message that it sends unasked.
+/// A measurement of the device application, and an unsolicited message that it sends.
 const MEASURED: &str = "48.2 kWh";
 const SENT: &str = "meter cover open";
 
@@ -39,23 +39,23 @@ pub(super) async fn play(
     let scl = format!("{}/scls/{}", cast.base, gateway.id);
 
     player.begin(
-        "A gateway has registered by itself",
+        "A gateway has registered automatically",
         &format!(
-            "It was provisioned with a root key (Kmr). By TLS-PSK with Kmr it set up service connection {}, whose key (Kmc) \
-             both sides took from that channel; all that follows on mId goes over TLS-PSK with Kmc.",
+            "It was provisioned with a root key (Kmr). Over TLS-PSK with Kmr it set up service connection {}, whose key (Kmc) \
+             both sides derived from that channel. All further mId traffic uses TLS-PSK with Kmc.",
             gateway.service_connection
         ),
     )?;
     player.until(200, Request::get(&scl, &scl), patience.right).await?;
     player.begin(
-        "It can be reached",
-        "Its scl stands here: link is its own sclBase. It cannot be called, so its m2mPoc is a communicationChannel that it \
-         polls; with that it is ONLINE.",
+        "The gateway is reachable",
+        "This is its scl, and link is its own sclBase. It accepts no inbound connections, so its m2mPoc is a \
+         communicationChannel that it polls, which makes it ONLINE.",
     )?;
     player.until(200, Request::get(&scl, &scl), patience.right).await?;
     player.begin(
-        "It keeps the reverse resource",
-        "The local scl that stands for this SCL, in the gateway's own tree.",
+        "The gateway maintains the reverse resource",
+        "The local scl that represents this SCL, in the gateway's own tree.",
     )?;
     player.switch_scl(&gateway.origin);
     let reverse = format!("{}/scls/{}", gateway.base, gateway.nscl_id);
@@ -68,29 +68,29 @@ pub(super) async fn play(
     let applications = format!("{}/applications", gateway.base);
     player.expect(&[201], Request::post(&meter, &applications, XML, body::application(id(&meter)))).await?;
     player.begin(
-        "The meter lets a network application read",
-        "A holder at another SCL is named by its absolute URI.",
+        "The meter grants READ to a network application",
+        "A permission holder at another SCL is identified by its absolute URI.",
     )?;
     let rights = format!("{meter}/accessRights");
     let right = body::access_right(Some("metering"), &meter, &[&format!("{network}{reader}")]);
     player.expect(&[201], Request::post(&meter, &rights, XML, right)).await?;
     let container = body::container("readings", &format!("{rights}/metering"));
     player.expect(&[201], Request::post(&meter, &format!("{meter}/containers"), XML, container)).await?;
-    player.begin("The meter measures", "Into its own container, at the gateway.")?;
+    player.begin("The meter writes a measurement", "Into its own container, at the gateway.")?;
     let readings = format!("{meter}/containers/readings/contentInstances");
     player.expect(&[201], Request::post(&meter, &readings, TEXT, MEASURED.to_owned())).await?;
 
     player.switch_scl(&network);
     player.begin(
         "A network application registers",
-        "With the SCL in the network; it never speaks to the gateway.",
+        "With the SCL in the network; it never contacts the gateway directly.",
     )?;
     let applications = format!("{}/applications", cast.base);
     player.expect(&[201], Request::post(&reader, &applications, XML, body::application(id(&reader)))).await?;
     player.begin(
-        "It reads the meter through the network's SCL",
-        "The path begins with the gateway's SCL-ID. The request travels by the channel, the gateway's rights decide, the \
-         answer comes back whole.",
+        "The application reads the meter through the network's SCL",
+        "The path starts with the gateway's SCL-ID. The request travels through the channel, the gateway checks its own \
+         permissions, and the complete response comes back.",
     )?;
     let below = readings.strip_prefix(&gateway.base).unwrap_or(&readings);
     let latest = format!("/{}{below}/latest/content", gateway.id);
@@ -98,8 +98,8 @@ pub(super) async fn play(
     player.compare(&answer, MEASURED)?;
 
     player.begin(
-        "The network application opens an inbox",
-        "The meter may CREATE in it, named by its absolute URI.",
+        "The network application creates an inbox",
+        "The meter, identified by its absolute URI, may CREATE in it.",
     )?;
     let rights = format!("{reader}/accessRights");
     let right = body::inbox_right("inbox", &reader, &format!("{}{meter}", gateway.public_uri));
@@ -109,19 +109,19 @@ pub(super) async fn play(
 
     player.switch_scl(&gateway.origin);
     player.begin(
-        "The meter writes there through its gateway",
-        "Again by path, now with the SCL-ID of the network's SCL: the gateway sends the request on over mId.",
+        "The meter writes to the inbox through its gateway",
+        "Again by path, now with the SCL-ID of the network's SCL: the gateway forwards the request over mId.",
     )?;
     let inbox = format!("{reader}/containers/inbox/contentInstances");
     let below = inbox.strip_prefix(&cast.base).unwrap_or(&inbox);
     let onward = format!("/{}{below}", gateway.nscl_id);
     player.expect(&[201], Request::post(&meter, &onward, TEXT, SENT.to_owned())).await?;
     player.switch_scl(&network);
-    player.begin("The network application finds it", "In its own container.")?;
+    player.begin("The network application reads the message", "From its own container.")?;
     let answer = player.expect(&[200], Request::get(&reader, &format!("{inbox}/latest/content"))).await?;
     player.compare(&answer, SENT)?;
 
-    player.begin("Both applications leave", "The gateway stays registered until it is stopped.")?;
+    player.begin("Both applications deregister", "The gateway stays registered until it is stopped.")?;
     player.expect(&[200, 204], Request::delete(&reader, &reader)).await?;
     player.switch_scl(&gateway.origin);
     player.expect(&[200, 204], Request::delete(&meter, &meter)).await?;

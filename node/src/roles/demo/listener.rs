@@ -1,4 +1,4 @@
-//! The subscriber: a small HTTP server on the loopback interface that receives notifies.
+//! The subscriber: a small HTTP server on the loopback interface that receives notifications.
 
 use banyan_codec::{Expect, Format, Limits, decode};
 use banyan_http::{Response, Server, Service};
@@ -13,12 +13,12 @@ use std::{future, io, net::SocketAddr};
 use tokio::{net::TcpListener, sync::mpsc, task::JoinHandle};
 
 const PATH: &str = "/notify";
-/// Maximum size of a notify; the demo's own are far smaller.
+/// Maximum size of a notification; those in the demo are far smaller.
 const BYTES_MAX: usize = 1 << 20;
-/// Maximum number of notifications waiting to be shown; further ones are answered 503, so the SCL sends them again.
+/// Maximum number of notifications waiting to be shown. Further ones get a 503, so the SCL retries them.
 const WAITING_MAX: usize = 64;
 
-/// A notify, decoded.
+/// A decoded notification.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Notification {
     pub(super) status_code: String,
@@ -26,11 +26,11 @@ pub(super) struct Notification {
     pub(super) subscription: String,
     /// The decoded representation, empty if there is none.
     pub(super) document: String,
-    /// Contents of the instances in it, in document order.
+    /// Contents of the instances in the representation, in document order.
     pub(super) contents: Vec<String>,
 }
 
-/// The server; it stops when this value is dropped.
+/// The server, which stops when this value is dropped.
 pub(super) struct Listener {
     address: SocketAddr,
     received: mpsc::Receiver<Notification>,
@@ -52,7 +52,7 @@ impl Listener {
         format!("http://{}{PATH}", self.address)
     }
 
-    /// The next notification; `None` once the server has ended.
+    /// Returns the next notification, or `None` once the server has stopped.
     pub(super) async fn next(&mut self) -> Option<Notification> {
         self.received.recv().await
     }
@@ -95,7 +95,7 @@ impl Desk {
     }
 }
 
-/// Reads a notify; `None` if the body is something else.
+/// Parses a notification. Returns `None` if the body is something else.
 pub(super) fn read(body: &[u8]) -> Option<Notification> {
     let Body::Message(notify) = decode(Format::Xml, body, &Limits::default(), Expect::Message("notify"))
     else {

@@ -1,4 +1,4 @@
-//! Terminal output of the demo: steps, requests, responses and notifications, in colour if supported.
+//! Terminal output of the demo: steps, requests, responses and notifications, in color if supported.
 
 use super::{
     listener::Notification,
@@ -9,7 +9,7 @@ use http::{HeaderMap, StatusCode, header};
 use std::io::{self, IsTerminal, Write};
 use tokio::task::spawn_blocking;
 
-/// Width of running text.
+/// Width at which prose is wrapped.
 const COLUMNS: usize = 100;
 /// Headers that belong to the binding and are shown; the others are plain HTTP.
 const SHOWN: [header::HeaderName; 5] =
@@ -44,18 +44,18 @@ pub(super) struct Printer {
     out: Box<dyn Write + Send>,
     colour: bool,
     steps: usize,
-    /// True while somebody at a terminal goes through the steps one by one.
+    /// True while a user at a terminal is stepping through the demo.
     is_stepped: bool,
 }
 
 impl Printer {
-    /// Prints to standard output; in colour on a terminal unless `NO_COLOR` is set to a non-empty value.
+    /// Prints to standard output, in color on a terminal unless `NO_COLOR` is set to a non-empty value.
     pub(super) fn stdout() -> Printer {
         let plain = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
         let out = io::stdout();
         let is_terminal = out.is_terminal();
         let is_stepped = is_terminal && io::stdin().is_terminal();
-        // Without a reader the scenario goes on to its end, where it deletes its resources.
+        // If standard output is closed, the scenario still runs to its end, where it deletes its resources.
         let printer = Printer::new(Box::new(LenientWriter(out)), is_terminal && !plain);
         Printer { is_stepped, ..printer }
     }
@@ -64,18 +64,18 @@ impl Printer {
         Printer { out, colour, steps: 0, is_stepped: false }
     }
 
-    /// Waits for Enter at a terminal. Elsewhere, and once the reader wants to see the rest at once, does nothing.
+    /// Waits for Enter at a terminal. Does nothing without a terminal, or once the user has chosen to run to the end.
     pub(super) async fn await_reader(&mut self) -> io::Result<()> {
         if !self.is_stepped {
             return Ok(());
         }
-        self.line(Style::Faint, 3, "[Enter: go on; a and Enter: go on to the end]")?;
+        self.line(Style::Faint, 3, "[Enter: continue; a and Enter: run to the end]")?;
         self.out.flush()?;
         let read = spawn_blocking(|| {
             let mut line = String::new();
             io::stdin().read_line(&mut line).map(|_| line)
         });
-        // Enter alone is a line feed; without one the input has ended.
+        // Enter alone gives a line feed. An empty line without one means end of input.
         self.is_stepped = read.await.map_err(io::Error::other)?? == "\n";
         Ok(())
     }
@@ -154,7 +154,7 @@ fn title(name: &str) -> String {
     words.collect::<Vec<_>>().join("-")
 }
 
-/// Wraps running text at blanks.
+/// Wraps text at whitespace.
 fn wrap(text: &str, columns: usize) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for word in text.split_whitespace() {

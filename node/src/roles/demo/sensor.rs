@@ -1,6 +1,6 @@
-//! The last part of the scenario: a room sensor that speaks LwM2M appears in the tree by itself.
+//! The last part of the scenario: an LwM2M room sensor appears in the tree automatically.
 //!
-//! The sensor is played here, with the objects Device and Temperature.
+//! The sensor is simulated here, with the Device and Temperature objects.
 
 use super::{
     Cast, DemoError, TimeLimits, id,
@@ -22,7 +22,7 @@ const REBOOT: &str = "/3/0/4";
 const FIRST: &str = "21.5";
 const SECOND: &str = "22.5";
 
-/// `edge`: the address at which the edge takes plain CoAP.
+/// Runs the LwM2M part. `edge` is the address at which the edge accepts plain CoAP.
 pub(super) async fn play(
     player: &mut Player,
     cast: &Cast,
@@ -34,9 +34,9 @@ pub(super) async fn play(
     let mut sensor = Sensor::new(edge, patience.notification).await?;
 
     player.begin(
-        "A room sensor registers by LwM2M",
-        "It sends one datagram of CoAP with a list of its objects. The edge makes an scl for it, asks what it is, and observes \
-         its temperature.",
+        "A room sensor registers over LwM2M",
+        "It sends one CoAP datagram with a list of its objects. The edge creates an scl for it, reads its device \
+         information, and observes its temperature.",
     )?;
     sensor.register(id(&scl)).await?;
     sensor.observation =
@@ -46,11 +46,11 @@ pub(super) async fn play(
     player.contains(&answer, "Room sensor")?;
 
     player
-        .begin("Its temperature fills a container", "The answer to the observation is the first instance.")?;
+        .begin("The temperature is stored in a container", "The response to the Observe is the first instance.")?;
     let latest = Request::get(&scl, &format!("{container}/contentInstances/latest"));
     player.until(200, latest, patience.notification).await?;
 
-    player.begin("It gets warmer", "The sensor notifies the edge, which acknowledges once the reading is stored, with its time and unit.")?;
+    player.begin("The temperature rises", "The sensor notifies the edge, which acknowledges once the reading is stored, with its time and unit.")?;
     let notification = sensor.notify(SECOND).await?;
     let is_acknowledgement =
         |message: &Message| message.kind == Kind::Acknowledgement && message.id == notification;
@@ -60,24 +60,24 @@ pub(super) async fn play(
 
     player.begin(
         "The sensor is restarted",
-        "It has the same mgmtCmd as a device of TR-069. The edge makes an Execute of it.",
+        "It has the same mgmtCmd as a TR-069 device. The edge translates the command to an LwM2M Execute.",
     )?;
     let execute = Request::post(&scl, &format!("{scl}/mgmtObjs/reboot/execEnable"), JSON, String::new());
     player.expect(&[202], execute).await?;
     sensor.serve_until(player, "an Execute", |message| path(message) == REBOOT).await?;
 
-    player.begin("The sensor is removed", "Its readings go with its scl.")?;
+    player.begin("The sensor is removed", "Its readings are deleted with its scl.")?;
     player.expect(&[200, 204], Request::delete(&scl, &scl)).await?;
     Ok(())
 }
 
-/// A device that speaks LwM2M 1.1.
+/// A simulated LwM2M 1.1 device.
 struct Sensor {
     socket: UdpSocket,
-    /// Time limit for a message of the edge.
+    /// Timeout for a message from the edge.
     limit: Duration,
     last_id: u16,
-    /// The token under which its temperature is observed.
+    /// The token of the temperature observation.
     observation: Bytes,
 }
 
@@ -118,7 +118,7 @@ impl Sensor {
         self.socket.send(&message.to_datagram()).await.map(drop).map_err(DemoError::Listen)
     }
 
-    /// Answers the edge, and prints its requests, up to the message that is awaited.
+    /// Responds to the edge's requests and prints them, until the awaited message arrives.
     async fn serve_until(
         &self,
         player: &mut Player,

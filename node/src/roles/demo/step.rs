@@ -11,9 +11,9 @@ pub(super) const XML: &str = "application/xml";
 pub(super) const JSON: &str = "application/json";
 pub(super) const TEXT: &str = "text/plain";
 
-/// Time limit for a response; the edge gives up earlier.
+/// Timeout for a response, which is longer than the edge's own timeout.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
-/// Pause before a request is repeated.
+/// Delay before a request is retried.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// A request of one of the parties.
@@ -78,7 +78,7 @@ pub(super) struct Player {
     printer: Printer,
     /// Title of the current step.
     step: String,
-    /// True from the beginning of a step to its first request.
+    /// True from the start of a step until its first request.
     is_new: bool,
 }
 
@@ -119,7 +119,7 @@ impl Player {
         Ok(self.printer.step(step, why)?)
     }
 
-    /// Lets a reader at a terminal finish the explanation of a step before its first request.
+    /// Lets a user at a terminal read the explanation of a step before its first request is sent.
     async fn await_reader(&mut self) -> Result<(), DemoError> {
         if mem::take(&mut self.is_new) {
             self.printer.await_reader().await?;
@@ -167,7 +167,7 @@ impl Player {
             return Err(self.unexpected(&[status], &answer));
         }
         if attempts > 1 {
-            self.say(&format!("Asked {attempts} times in {} ms.", began.elapsed().as_millis()))?;
+            self.say(&format!("Succeeded after {attempts} attempts in {} ms.", began.elapsed().as_millis()))?;
         }
         Ok(answer)
     }
@@ -182,22 +182,22 @@ impl Player {
         Err(DemoError::Unexpected { step, expected: format!("the content {text:?}"), answer })
     }
 
-    /// Checks that a response has this text.
+    /// Checks that the body of a response contains `text`.
     pub(super) fn contains(&self, answer: &Answer, text: &str) -> Result<(), DemoError> {
         if answer.text().contains(text) {
             return Ok(());
         }
         let step = self.step.clone();
         let answer = describe(answer);
-        Err(DemoError::Unexpected { step, expected: format!("{text:?} in the answer"), answer })
+        Err(DemoError::Unexpected { step, expected: format!("{text:?} in the response"), answer })
     }
 
-    /// Returns the failure of the current step that got no answer.
+    /// Returns the error for a current step that received no response.
     pub(super) fn no_answer(&self, source: SendError) -> DemoError {
         DemoError::NoAnswer { step: self.step.clone(), source }
     }
 
-    /// Returns the failure of the current step that has waited for a message in vain.
+    /// Returns the error for a current step that timed out waiting for a message.
     pub(super) fn not_notified(&self, expected: String, heard: String, waited: Duration) -> DemoError {
         DemoError::NotNotified { step: self.step.clone(), expected, heard, waited }
     }

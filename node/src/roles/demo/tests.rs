@@ -1,5 +1,5 @@
-//! The scenario against a mock SCL that reads every body with the product's codec, stores instances, refuses entities
-//! that the accessRight does not name and notifies the contact, or misbehaves as the test demands.
+//! Runs the scenario against a mock SCL. The mock decodes every body with the product's codec, stores instances,
+//! rejects entities that the accessRight does not list, and notifies the contact, unless a test injects a fault.
 
 use super::{
     DemoError, DevicePorts, TimeLimits, listener, perform,
@@ -20,13 +20,13 @@ use parking_lot::Mutex;
 use std::{future, io, sync::Arc, time::Duration};
 use tokio::{net::TcpListener, task::JoinHandle};
 
-/// Misbehaviour of the mock SCL.
+/// A fault to inject into the mock SCL.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Fault {
     None,
-    /// Answers 200 to every entity.
+    /// Responds with 200 to every entity.
     LetsEverybodyRead,
-    /// Accepts subscriptions and forgets them.
+    /// Accepts subscriptions but sends no notifications.
     NeverNotifies,
     /// Notifies each instance twice.
     NotifiesTwice,
@@ -211,9 +211,9 @@ async fn play(fault: Fault, colour: bool) -> Play {
 }
 
 #[tokio::test]
-async fn the_flow_plays_to_its_end_and_leaves_nothing() {
+async fn the_demo_completes_and_deletes_its_resources() {
     let Play { result, printed, deleted } = play(Fault::None, false).await;
-    result.expect("the flow is played against an obedient SCL");
+    result.expect("the demo succeeds against a conforming SCL");
     for shown in [
         "1. The energy supplier's network application registers",
         "> POST /m2m/applications",
@@ -222,7 +222,7 @@ async fn the_flow_plays_to_its_end_and_leaves_nothing() {
         "< 401 Unauthorized",
         "< notify STATUS_OK",
         "<m2m:textContent>12.9 kWh</m2m:textContent>",
-        "The flow is complete",
+        "The demo is complete",
     ] {
         assert!(printed.contains(shown), "{shown} is not in\n{printed}");
     }
@@ -232,17 +232,17 @@ async fn the_flow_plays_to_its_end_and_leaves_nothing() {
 }
 
 #[tokio::test]
-async fn a_repeated_notify_and_a_late_grant_are_no_errors() {
-    play(Fault::NotifiesTwice, false).await.result.expect("at least once is what is promised");
+async fn a_duplicate_notification_and_a_late_grant_are_tolerated() {
+    play(Fault::NotifiesTwice, false).await.result.expect("delivery is at least once");
     let late = play(Fault::GrantsLate, true).await;
-    late.result.expect("a grant may take its second");
-    assert!(late.printed.contains("\x1b[1mAsked 3 times in "), "{}", late.printed);
+    late.result.expect("a grant may take up to a second");
+    assert!(late.printed.contains("\x1b[1mSucceeded after 3 attempts in "), "{}", late.printed);
 }
 
 #[tokio::test]
-async fn a_wrong_answer_ends_the_demo_with_step_expectation_and_answer() {
+async fn an_unexpected_response_fails_with_the_step_and_both_statuses() {
     let cases = [
-        (Fault::LetsEverybodyRead, "The manufacturer is refused: expected 404, got 200 "),
+        (Fault::LetsEverybodyRead, "The manufacturer is denied access: expected 404, got 200 "),
         (Fault::NeverGrants, "The manufacturer reads the latest measurement: expected 200, got 404"),
         (Fault::NeverNotifies, "The supplier is notified: expected [\"12.1 kWh\", "),
     ];
@@ -253,7 +253,7 @@ async fn a_wrong_answer_ends_the_demo_with_step_expectation_and_answer() {
 }
 
 #[tokio::test]
-async fn without_an_scl_there_is_no_answer() {
+async fn an_unreachable_scl_or_an_invalid_url_fails() {
     let unused = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = unused.local_addr().expect("bound");
     drop(unused);
@@ -276,7 +276,7 @@ async fn without_an_scl_there_is_no_answer() {
 }
 
 #[test]
-fn a_notify_is_read_and_anything_else_is_none() {
+fn a_notification_is_parsed_and_other_bodies_are_rejected() {
     let read = listener::read(&notify_of(b"a&b")).expect("a notify");
     assert_eq!((read.status_code.as_str(), read.contents), ("STATUS_OK", vec!["a&b".to_owned()]));
     assert!(read.subscription.ends_with("/subscriptions/watch"));
@@ -286,7 +286,7 @@ fn a_notify_is_read_and_anything_else_is_none() {
 }
 
 #[test]
-fn documents_are_indented_for_the_eye() {
+fn xml_documents_are_indented_for_display() {
     let cases = [
         ("{\"a\":1}", "{\"a\":1}"),
         (

@@ -1,10 +1,10 @@
-//! The first thing on the terminal: the addresses, and commands to copy.
+//! The startup banner: the addresses, and commands to copy.
 
 use crate::roles::demo::Participant;
 use banyan_model::onem2m::id::{ADMINISTRATOR, CseNames};
 use std::{fmt, net::SocketAddr, path::Path};
 
-/// Facts that a newcomer needs about a running trial cluster.
+/// What a new user needs to know about a running development cluster.
 pub(super) struct Greeting<'a> {
     /// Address of sclBase.
     pub(super) base: &'a str,
@@ -14,13 +14,13 @@ pub(super) struct Greeting<'a> {
     pub(super) console: SocketAddr,
     /// Address for MQTT.
     pub(super) mqtt: Option<SocketAddr>,
-    /// Where oneM2M finds the tree, and under which names.
+    /// The origin of the oneM2M API, and the names of the CSE.
     pub(super) onem2m: (&'a str, &'a CseNames),
     /// Name and password for the console.
     pub(super) person: (&'a str, &'a str),
     /// gRPC address of a node.
     pub(super) node: SocketAddr,
-    /// Folder with the data, if it is kept.
+    /// The data directory, if it is persistent.
     pub(super) data: Option<&'a Path>,
 }
 
@@ -53,10 +53,10 @@ impl fmt::Display for Greeting<'_> {
         ] {
             writeln!(f, "    curl -H 'From: meter'{body} {uri}")?;
         }
-        writeln!(f, "\nWhoever reaches these ports may do everything: keep them on this machine.")?;
+        writeln!(f, "\nAnyone who can reach these ports has full access: do not expose them to the network.")?;
         match data {
             Some(data) => write!(f, "The data is kept in {}.", data.display())?,
-            None => write!(f, "The data is deleted at the end.")?,
+            None => write!(f, "The data is deleted on exit.")?,
         }
         writeln!(f, " Stop with Ctrl-C.")
     }
@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_parts_that_run_are_named() {
+    fn only_running_components_are_listed() {
         let gateway = Participant {
             service_connection: String::new(),
             origin: "http://127.0.0.1:1".to_owned(),

@@ -28,7 +28,7 @@ impl SecretFiles {
         Ok(SecretFiles { kek: secret(folder, "kek.hex")?, kmr: secret(folder, "gateway-kmr.hex")? })
     }
 
-    /// Imports the gateway's root key into the cluster; repeating it does no harm.
+    /// Imports the gateway's root key into the cluster. The import is idempotent.
     pub(super) async fn import(&self, keys: &[Keys]) -> Result<(), DevError> {
         let kmr = root_key::read_key(&self.kmr).map_err(|error| DevError::Keys(refused(error)))?;
         let key = v1::ProvisionedKey {
@@ -78,7 +78,7 @@ pub(super) async fn service_connection(keys: &[Keys]) -> Result<String, DevError
     }
 }
 
-/// Sends a question to the leader of the keys' group, and waits until there is one.
+/// Sends a query to the leader of the key group, waiting for a leader to be elected if necessary.
 async fn ask(keys: &[Keys], kind: keys_question::Kind) -> Result<Option<keys_answer::Kind>, DevError> {
     let until = Instant::now() + READY_WITHIN;
     loop {
@@ -103,7 +103,7 @@ fn refused(why: impl ToString) -> KeysError {
     KeysError::Refused(why.to_string())
 }
 
-/// Creates a file with 32 random octets in hexadecimal digits, readable only by its owner.
+/// Creates a file with 32 random bytes in hexadecimal, readable only by its owner.
 fn secret(folder: &Path, name: &str) -> Result<PathBuf, DevError> {
     let path = folder.join(name);
     let failed = |source| DevError::Folder { action: "write", path: path.clone(), source };
