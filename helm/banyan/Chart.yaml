@@ -1,6 +1,6 @@
 apiVersion: v2
 name: banyan
-description: A replicated ETSI M2M Service Capability Layer. Nodes hold the data, edges face devices and applications.
+description: A replicated ETSI M2M Service Capability Layer. Nodes store the data, and edges serve devices and applications.
 type: application
 version: 0.4.0
 appVersion: 0.4.0
@@ -11,7 +11,7 @@ annotations:
   artifacthub.io/category: database
   artifacthub.io/changes: |
     - kind: changed
-      description: Installs Banyan 0.4.0. Upgrade nodes first, edges after them.
+      description: Installs Banyan 0.4.0. Upgrade nodes before edges.
     - kind: added
       description: A cluster-internal Service lets an Ingress reach MQTT over WebSocket (edge.mqtt.ingress).
     - kind: added

@@ -1,4 +1,4 @@
-# For a first look on one machine: one node, one edge, nothing kept, nobody asked who they are.
+# For trying Banyan on one machine: one node, one edge, no persistent data and no authentication.
 #
 #   helm install banyan helm/banyan -f helm/banyan/values-dev.yaml
 node:

@@ -1,6 +1,6 @@
-# For data that matters: renewed certificates, room for disks and caches, nothing reachable that need not be, metrics and alerts.
-# Needed in the cluster: cert-manager and the Prometheus operator. Yours to add: scl.hosts, how the edges are reached (edge.service,
-# edge.ingress or edge.httpRoute), and backup.
+# For production: automatic certificate renewal, larger disks and caches, network policies, metrics and alerts. Requires
+# cert-manager and the Prometheus operator. Add your own values for scl.hosts, for exposing the edges (edge.service, edge.ingress
+# or edge.httpRoute), and for backup.
 #
 #   helm install banyan helm/banyan -f helm/banyan/values-production.yaml -f yours.yaml
 node:
@@ -18,7 +18,7 @@ node:
 edge:
   autoscaling: {enabled: true, minReplicas: 3, maxReplicas: 20}
   config:
-    # A gateway cannot register the address of another one.
+    # Prevents a gateway from registering another gateway's address.
     mid: {links: own}
   resources:
     requests: {cpu: "1", memory: 1Gi}

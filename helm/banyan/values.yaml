@@ -1,595 +1,615 @@
-# Values of the chart. A comment that begins with two dashes documents a value. The table in README.md and
-# values.schema.json are made from this file by `helm/check --bless`; `@schema` says of a value what its default does not.
+# The chart's values. A comment that starts with two dashes documents a value. `helm/check --bless` generates the table in
+# README.md and values.schema.json from this file; `@schema` adds constraints that the default does not imply.
 
 # == Names and labels
 
-# -- Replaces the chart's name in the names of objects.
+# -- Overrides the chart name in object names.
 nameOverride: ""
 # @schema {maxLength: 42}
-# -- Replaces the whole prefix of the names of objects, which is the release's name otherwise.
+# -- Overrides the whole prefix of object names, which is otherwise derived from the release name.
 fullnameOverride: ""
-# -- Namespace of all objects; empty: the release's.
+# -- Namespace for all objects; empty: the release namespace.
 namespaceOverride: ""
-# -- Labels of every object and pod.
+# -- Labels added to every object and pod.
 commonLabels: {}
-# -- The domain of the Kubernetes cluster. Nodes know each other by names in it.
+# -- DNS domain of the Kubernetes cluster. Nodes address each other by names in this domain.
 clusterDomain: cluster.local
 
 # == Images
 
 image:
-  # -- Registry of all images of the chart, with a port or path if it has one.
+  # -- Registry for all of the chart's images, with an optional port or path.
   registry: ""
-  # -- Image of nodes and jobs.
+  # -- Image for nodes and jobs.
   repository: banyan
-  # -- Tag of the images; empty: the chart's appVersion. If it names an earlier release (`0.2.0`, `v0.2`, `0.2.0-arm64`), the chart leaves out
-  # settings and checks that this release does not know. Beside a digest it says only which release that is.
+  # -- Image tag; empty: the chart's appVersion. If the tag names an earlier release (`0.2.0`, `v0.2`, `0.2.0-arm64`), the chart
+  # omits the settings and checks that the release does not support. With a digest, the tag only identifies the release.
   tag: ""
   # @schema {pattern: "^(sha256:[0-9a-f]{64})?$"}
-  # -- Digest of the nodes' image, `sha256:...`; goes before the tag.
+  # -- Digest of the node image, `sha256:...`. Takes precedence over the tag.
   digest: ""
   # @schema {enum: [Always, IfNotPresent, Never]}
-  # -- When images are pulled.
+  # -- Image pull policy.
   pullPolicy: IfNotPresent
   # @schema {items: {type: object, required: [name]}}
-  # -- Secrets for the registry, `[{name: ...}]`.
+  # -- Image pull Secrets, `[{name: ...}]`.
   pullSecrets: []
 
-# == The service capability layer
+# == Service Capability Layer
 
 scl:
-  # -- SCL-ID. Counts when the cluster is founded.
+  # -- SCL-ID. Applies only when the cluster is initialized.
   id: nscl
   # @schema {pattern: "^/.*[^/]$"}
-  # -- Path of sclBase. Counts when the cluster is founded.
+  # -- Path of sclBase. Applies only when the cluster is initialized.
   base: /m2m
   # @schema {items: {type: string}}
-  # -- `host[:port]` values that mean this SCL; empty: every one. Counts when the cluster is founded.
+  # -- `host[:port]` values that refer to this SCL; empty: any. Applies only when the cluster is initialized.
   authorities: []
   # @schema {items: {type: string}}
-  # -- Names at which devices, applications and other SCLs reach the edges: for certificates, Ingress and HTTPRoute.
+  # -- Host names at which devices, applications and other SCLs reach the edges. Used for certificates, the Ingress and the
+  # HTTPRoute.
   hosts: []
   # @schema {pattern: "^(https?://[^/?#]+)?$"}
-  # -- `http(s)://host[:port]` of this SCL in links, for example in notifications; empty: `https://` and the first of `scl.hosts`. Without either,
-  # notifications name the edges' Service if it is of type ClusterIP, and nothing is announced.
+  # -- `http(s)://host[:port]` of this SCL in links, for example in notifications; empty: `https://` and the first of `scl.hosts`.
+  # If neither is set, notifications use the edge Service if its type is ClusterIP, and no resources are announced.
   publicUri: ""
 
-# == Nodes: they hold the data
+# == Nodes (data storage)
 
 node:
-  # -- Installs nodes. Without them the release has only edges, of a cluster elsewhere: see `edge.nodes`.
+  # -- Installs nodes. If false, the release contains only edges, which connect to a cluster elsewhere; see `edge.nodes`.
   enabled: true
   # @schema {minimum: 1, maximum: 1000}
-  # -- Number of nodes. Change it by Helm, never by `kubectl scale`: Helm empties nodes before it removes them. The first three found the cluster,
-  # all others join it.
+  # -- Number of nodes. Change it with Helm, never with `kubectl scale`: Helm moves replicas off nodes before it removes them. The
+  # first three nodes initialize the cluster, and the others join it.
   replicas: 3
   # @schema {uniqueItems: true, items: {type: string, maxLength: 63, pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"}}
-  # -- Failure zones of the nodes, as the label `topology.kubernetes.io/zone` of the machines names them: `[europe-west1-b, europe-west1-c]`. The
-  # nodes are divided evenly over them, each zone has a StatefulSet of its own, and [upgrades](../../docs/kubernetes.md#zones) go zone by zone.
-  # Empty: one StatefulSet for all. Choose it before you install.
+  # -- Failure zones for the nodes, as in the machines' `topology.kubernetes.io/zone` label: `[europe-west1-b, europe-west1-c]`.
+  # Nodes are divided evenly among the zones, each zone has its own StatefulSet, and [upgrades](../../docs/kubernetes.md#zones)
+  # proceed one zone at a time. Empty: a single StatefulSet. Decide before you install.
   zones: []
-  # -- Zone whose nodes an upgrade replaces; empty: the first one that is not up to date. Needed where Helm has no access to the cluster, and does not
-  # know that one ([GitOps](../../docs/kubernetes.md#gitops)).
+  # -- Zone whose nodes an upgrade replaces; empty: the first outdated zone. Required if Helm has no cluster access and therefore
+  # cannot determine that zone ([GitOps](../../docs/kubernetes.md#gitops)).
   upgradeZone: ""
   # @schema {minimum: 1, maximum: 9}
-  # -- Replicas of each shard. Counts when the cluster is founded; there are never fewer nodes than this afterwards.
+  # -- Number of replicas per shard. Applies only when the cluster is initialized; the cluster cannot later be scaled down below
+  # this number of nodes.
   replicationFactor: 3
   # @schema {minimum: 1, maximum: 4096}
-  # -- Shards of a new cluster: a few times the number of nodes that there may be one day.
+  # -- Number of shards in a new cluster. Choose a few times the largest number of nodes that you expect.
   shards: 16
-  # An init container that asks the API server for the zone would need a right to read all machines, and a zone written down for each pod would
-  # be wrong as soon as the pod moves.
-  # -- Label of the pod that holds its failure zone; replicas of a shard are spread over zones. Kubernetes copies the zone of the machine into this
-  # label of its pods from 1.35 on (1.33 with a feature gate). Earlier releases do not, so nodes have no zone. With as many nodes as a shard has
-  # replicas this makes no difference; for more nodes set `node.zones`, or have an admission policy write the label.
+  # An init container that queries the API server for the zone would need permission to read all machines, and a fixed zone per
+  # pod would be wrong as soon as the pod moves.
+  # -- Pod label that contains the failure zone; a shard's replicas are spread across zones. Kubernetes 1.35 and later (1.33 with
+  # a feature gate) copy the machine's zone into this label. On earlier versions, nodes have no zone. That makes no difference if
+  # the number of nodes equals the replication factor; with more nodes, set `node.zones` or have an admission policy write the
+  # label.
   zoneLabel: topology.kubernetes.io/zone
   # @schema {settings: node}
-  # -- Further settings of [node.toml](../../docs/configuration.md#node), sections as maps: `{storage: {state_cache_bytes: 1073741824}}`. The chart
-  # sets `majority_wait_ms` to 30 s, or to the time that `node.terminationGracePeriodSeconds` leaves for it: a node that is told to stop while
-  # another one is away serves on for at most that time.
+  # -- Additional [node.toml](../../docs/configuration.md#node) settings, with sections as maps: `{storage: {state_cache_bytes:
+  # 1073741824}}`. The chart sets `majority_wait_ms` to 30 s, or less if `node.terminationGracePeriodSeconds` is too short for
+  # that. A node that is stopped while another is down keeps serving for at most this long.
   config: {}
   persistence:
-    # -- Keeps data on volumes. Without them the data is lost with the pod: only for trying out.
+    # -- Stores data on persistent volumes. If false, data is lost when the pod is deleted, so use that only for evaluation.
     enabled: true
     # @schema {pattern: "^[1-9][0-9]*(Mi|Gi|Ti)$"}
-    # -- Size of each volume. To change it later: [storage size](../../docs/kubernetes.md#change-the-storage-size).
+    # -- Size of each volume. To change it later, see [Change the storage size](../../docs/kubernetes.md#change-the-storage-size).
     size: 20Gi
-    # -- StorageClass; empty: the cluster's default, `-`: none. Block storage with a working fsync, no NFS.
+    # -- StorageClass; empty: the cluster's default, `-`: none. Use block storage with a working fsync, not NFS.
     storageClass: ""
     # @schema {items: {type: string}}
-    # -- Access modes.
+    # -- Access modes of the volume claims.
     accessModes: [ReadWriteOnce]
-    # -- Annotations of the claims.
+    # -- Annotations for the volume claims.
     annotations: {}
-    # -- Labels of the claims, besides the selector's.
+    # -- Labels for the volume claims, in addition to the selector labels.
     labels: {}
-    # -- Selects volumes that exist.
+    # -- Label selector for binding existing volumes.
     selector: {}
-    # -- Deletion of claims with the release, and when the number of nodes is reduced. `Retain` keeps them until you delete them.
+    # -- Whether volume claims are deleted when the release is uninstalled or scaled down. `Retain` keeps them until you delete
+    # them.
     retentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
-  # -- Requests and limits. No limit of CPU: a throttled node misses heartbeats.
+  # -- Resource requests and limits. There is no CPU limit, because a throttled node misses heartbeats.
   resources:
     requests: {cpu: 500m, memory: 1Gi}
     limits: {memory: 1Gi}
-  # -- How pods are replaced by an upgrade: one after the other, from the last to the first. With `node.zones`, and as many of them as a shard has
-  # replicas, `rollingUpdate.maxUnavailable` is `20%` of a zone's nodes if it is not set.
+  # -- StatefulSet update strategy. Pods are replaced one at a time, from the last to the first. If `node.zones` has at least as
+  # many zones as a shard has replicas, `rollingUpdate.maxUnavailable` defaults to `20%` of a zone's nodes.
   updateStrategy: {type: RollingUpdate}
   upgradeCheck:
-    # -- Refuses `helm upgrade` while a member does not answer: Kubernetes would still replace the other nodes, and with the next one a shard could
-    # lose its majority. Set it to false if the upgrade itself brings that member back.
+    # -- Rejects `helm upgrade` while a member is unresponsive, because Kubernetes would still replace the other nodes and a shard
+    # could lose its quorum. Set it to false if the upgrade itself brings that member back.
     enabled: true
   # @schema {minimum: 0}
-  # -- How long a node must have been ready before the next one is replaced. It leads again after 10 s. Many releases of Kubernetes ignore this
-  # for pods that start in parallel, as nodes do, and go on as soon as the node is ready.
+  # -- Seconds for which a node must be ready before the next one is replaced. A node resumes leading shards after 10 s. Many
+  # Kubernetes versions ignore this value for pods that start in parallel, as nodes do, and continue as soon as the node is ready.
   minReadySeconds: 15
   # @schema {minimum: 1}
-  # -- Time for a node to stop. It hands over its leaderships (`step_down_timeout_ms`), finishes requests and writes its memory to disk, which
-  # takes seconds. A node that is killed earlier loses no acknowledged write.
+  # -- Seconds allowed for a node to shut down. The node transfers its leaderships (`step_down_timeout_ms`), finishes requests and
+  # flushes its buffers to disk, which takes a few seconds. A node that is killed earlier loses no acknowledged write.
   terminationGracePeriodSeconds: 60
   podDisruptionBudget:
-    # -- Keeps evictions from taking the majority of a shard. Not made for a single node, which could never be evicted.
+    # -- Prevents evictions from costing a shard its quorum. Not created for a single node, which could then never be evicted.
     enabled: true
     # @schema {type: [integer, string, "null"]}
-    # -- Nodes that may be away at once; empty: as many replicas as a shard can lose, one of three, two of five. With `node.zones` it is one.
+    # -- Maximum number of unavailable nodes; empty: the number of replicas that a shard can lose (one of three, two of five), or
+    # one with `node.zones`.
     maxUnavailable:
     # @schema {enum: ["", IfHealthyBudget, AlwaysAllow]}
-    # -- `AlwaysAllow` allows the eviction of pods that are not ready, whatever the state of the others. A node that is not ready may still be
-    # needed for a majority.
+    # -- `AlwaysAllow` permits evicting pods that are not ready, regardless of the other pods. A node that is not ready may still
+    # be needed for a quorum.
     unhealthyPodEvictionPolicy: ""
   spread:
     # @schema {enum: [hard, soft, none]}
-    # -- Nodes on different machines: `hard` leaves a pod pending rather than put two together.
+    # -- Spreads nodes across machines. `hard` leaves a pod pending rather than schedule two on one machine.
     machines: hard
     # @schema {enum: [hard, soft, none]}
-    # -- Nodes evenly over zones. With `node.zones` they always are.
+    # -- Spreads nodes evenly across zones. With `node.zones`, they are always spread evenly.
     zones: soft
-  # -- Affinity, in the place of `node.spread.machines`. The zone of `node.zones` is added.
+  # -- Pod affinity rules; replaces `node.spread.machines`. The chart adds the zone from `node.zones`.
   affinity: {}
   # @schema {items: {type: object}}
-  # -- Topology spread constraints, in the place of `node.spread.zones`. The label selector is added.
+  # -- Topology spread constraints; replaces `node.spread.zones`. The chart adds the label selector.
   topologySpreadConstraints: []
-  # -- The other probes begin when this one succeeds. The port opens when the state is read from disk, which takes longer after a crash.
+  # -- Startup probe; the other probes start once it succeeds. The port opens after the state is loaded from disk, which takes
+  # longer after a crash.
   startupProbe:
     httpGet: {path: /livez, port: admin}
     periodSeconds: 5
     failureThreshold: 120
-  # -- Ready: all shards with a replica on this node have a leader, and the replicas are up to date.
+  # -- Readiness probe. A node is ready when every shard with a replica on it has a leader and those replicas are up to date.
   readinessProbe:
     httpGet: {path: /readyz, port: admin}
     periodSeconds: 5
     timeoutSeconds: 3
     failureThreshold: 2
-  # -- Alive: the process answers. The probe does not depend on the cluster: a restart does not help a node without a majority.
+  # -- Liveness probe. It checks only that the process responds, because a restart does not help a node that lacks a quorum.
   livenessProbe:
     httpGet: {path: /livez, port: admin}
     periodSeconds: 10
     timeoutSeconds: 5
     failureThreshold: 6
   serviceAccount:
-    # -- Makes a service account for nodes and jobs. Its token is not mounted.
+    # -- Creates a service account for nodes and jobs. Its token is not mounted.
     create: true
-    # -- Its name; empty: made from the release's.
+    # -- Service account name; empty: derived from the release name.
     name: ""
-    # -- Its annotations, for example for the identity with access to the bucket of backups.
+    # -- Service account annotations, for example for an identity with access to the backup bucket.
     annotations: {}
-  # -- Labels of the pods.
+  # -- Labels for node pods.
   podLabels: {}
-  # -- Annotations of the pods.
+  # -- Annotations for node pods.
   podAnnotations: {}
-  # -- Labels of machines that may run them.
+  # -- Labels of the machines on which node pods may run.
   nodeSelector: {}
   # @schema {items: {type: object}}
-  # -- Taints that they tolerate.
+  # -- Tolerations for node pods.
   tolerations: []
-  # -- Priority class.
+  # -- Priority class for node pods.
   priorityClassName: ""
   # @schema {free: pod}
-  # -- Any other field of the pods' spec: `{runtimeClassName: ..., hostAliases: [...], dnsConfig: {...}}`.
+  # -- Additional pod spec fields: `{runtimeClassName: ..., hostAliases: [...], dnsConfig: {...}}`.
   podSpec: {}
   # @schema {items: {type: string}}
-  # -- Further arguments of `banyan node`.
+  # -- Additional arguments for `banyan node`.
   extraArgs: []
   # @schema {items: {type: object, required: [name]}}
-  # -- Further variables.
+  # -- Additional environment variables.
   extraEnv: []
   # @schema {items: {type: object}}
-  # -- Secrets and ConfigMaps with further variables.
+  # -- Secrets and ConfigMaps with additional environment variables.
   extraEnvFrom: []
   # @schema {items: {type: object, required: [name]}}
-  # -- Further volumes.
+  # -- Additional volumes.
   extraVolumes: []
   # @schema {items: {type: object, required: [name, mountPath]}}
-  # -- Where they are mounted.
+  # -- Additional volume mounts.
   extraVolumeMounts: []
   # @schema {items: {type: object, required: [name]}}
-  # -- Further containers.
+  # -- Additional containers.
   extraContainers: []
   # @schema {items: {type: object, required: [name]}}
-  # -- Containers that run before.
+  # -- Init containers.
   initContainers: []
 
-# == Edges: they face devices, applications and other SCLs
+# == Edges (access for devices, applications and other SCLs)
 
 edge:
   # -- Installs edges.
   enabled: true
   # @schema {minimum: 1}
-  # -- Number of edges, unless `edge.autoscaling.enabled`.
+  # -- Number of edges. Ignored if `edge.autoscaling.enabled` is true.
   replicas: 2
   # @schema {items: {type: string, pattern: ":[0-9]+$"}}
-  # -- `host:port` of nodes; empty: the release's own.
+  # -- Node addresses, as `host:port`; empty: this release's nodes.
   nodes: []
-  # -- Trusts the `From` header without proof. Only for trying out, in a closed network.
+  # -- Trusts the `From` header without authentication. Use it only for evaluation in a closed network.
   open: false
   image:
-    # -- Image of the edges.
+    # -- Image for edges.
     repository: banyan-edge
-    # -- Its tag, if it differs from `image.tag`: during an upgrade the edges follow after the nodes.
+    # -- Edge image tag, if it differs from `image.tag`. Use it to upgrade the edges after the nodes.
     tag: ""
     # @schema {pattern: "^(sha256:[0-9a-f]{64})?$"}
-    # -- Its digest; goes before the tag.
+    # -- Digest of the edge image. Takes precedence over the tag.
     digest: ""
   https:
-    # -- HTTPS for devices and applications.
+    # -- Serves HTTPS to devices and applications.
     enabled: true
-    # -- Secret with `tls.crt` and `tls.key` for the names in `scl.hosts`; empty: made as `tls.source` says.
+    # -- Secret with `tls.crt` and `tls.key` for the names in `scl.hosts`; empty: created according to `tls.source`.
     secret: ""
-    # -- cert-manager's issuer for this certificate, `{name: ..., kind: ClusterIssuer}`; empty: the one of `tls.issuer`.
+    # -- cert-manager issuer for the HTTPS certificate, `{name: ..., kind: ClusterIssuer}`; empty: `tls.issuer`.
     issuer: {}
-    # -- Secret with `ca.crt`: clients must show a certificate of these CAs.
+    # -- Secret with `ca.crt`. If set, clients must present a certificate from one of these CAs.
     clientCaSecret: ""
-    # -- That Secret also has revocation lists, as `ca.crl`.
+    # -- Whether `edge.https.clientCaSecret` also contains revocation lists, as `ca.crl`.
     clientCrl: false
   http:
-    # -- Plain HTTP, for a proxy that ends TLS before the edges: an Ingress, a gateway, a load balancer. Passwords and tokens are accepted there.
+    # -- Serves plain HTTP, for use behind a proxy that terminates TLS, such as an Ingress, a gateway or a load balancer. This
+    # port accepts passwords and tokens.
     enabled: false
-  # Other SCLs (mId) have listeners and a Service of their own.
+  # Other SCLs (mId) have their own listeners and Service.
   mid:
-    # -- TLS with pre-shared keys, port 8445. Needs `keys.enabled`.
+    # -- Enables TLS with pre-shared keys on port 8445. Requires `keys.enabled`.
     psk: false
-    # -- Bootstrap by device certificates, port 8444. Needs `edge.mid.secret`.
+    # -- Enables bootstrap with device certificates on port 8444. Requires `edge.mid.secret`.
     bootstrap: false
-    # -- Device certificates instead of pre-shared keys, port 8446. Needs `edge.mid.secret`.
+    # -- Enables TLS with device certificates instead of pre-shared keys on port 8446. Requires `edge.mid.secret`.
     certificates: false
-    # -- Secret with `tls.crt`, `tls.key`, and `ca.crt` with the CAs of device certificates.
+    # -- Secret with `tls.crt`, `tls.key` and `ca.crt`, which contains the CAs that issue device certificates.
     secret: ""
-    # -- That Secret also has the revocation lists of these CAs, as `ca.crl`.
+    # -- Whether `edge.mid.secret` also contains the revocation lists of these CAs, as `ca.crl`.
     crl: false
     service:
       # @schema {enum: [ClusterIP, NodePort, LoadBalancer]}
-      # -- Type of the Service.
+      # -- Service type.
       type: LoadBalancer
-      # -- Its annotations.
+      # -- Service annotations.
       annotations: {}
       # @schema {free: service}
-      # -- Any other field of its spec, as of `edge.service.spec`.
+      # -- Additional Service spec fields, as in `edge.service.spec`.
       spec: {}
-  # Managed devices, too, have a listener and a Service of their own.
+  # Managed devices have their own listener and Service.
   devices:
-    # -- Manages [devices that speak TR-069 or OMA DM](../../docs/device-management.md), at port 7547. `banyan ctl device add` lets a device in. So
-    # do `[[credentials]]` in the Secret `credentials.secret`; edges notice new ones within minutes.
+    # -- Manages [TR-069 and OMA DM devices](../../docs/device-management.md) on port 7547. Authorize a device with `banyan ctl
+    # device add`, or with `[[credentials]]` in the Secret `credentials.secret`; edges load new entries within minutes.
     enabled: false
-    # -- Plain HTTP, for devices without TLS. Otherwise `edge.https` holds for them, too, with its certificate and its `clientCaSecret`.
+    # -- Uses plain HTTP, for devices without TLS. Otherwise the listener uses the certificate and `clientCaSecret` of
+    # `edge.https`.
     plaintext: false
-    # -- Wakes [devices behind NAT](../../docs/device-management.md#behind-nat) by UDP, at port 3478 of a Service of its own, `...-devices-udp`:
-    # many load balancers take either TCP or UDP.
+    # -- Wakes [devices behind NAT](../../docs/device-management.md#behind-nat) over UDP port 3478. The port has a separate
+    # Service, `...-devices-udp`, because many load balancers support either TCP or UDP but not both.
     udp: false
     # @schema {type: [boolean, "null"]}
-    # -- Gives port 3478 to the Service of port 7547, so that both have one address; empty: only if that Service has it already.
+    # -- Puts port 3478 on the same Service as port 7547, so that they share one address; empty: only if the installed Service
+    # already has both ports.
     mixedService:
-    # -- Table with [further parameters](../../docs/device-management.md#read-what-it-says) of devices that fill management objects:
-    # `--set-file edge.devices.mapping=devices.csv`.
+    # -- CSV file that maps [additional device parameters](../../docs/device-management.md#read-what-it-says) to management
+    # objects: `--set-file edge.devices.mapping=devices.csv`.
     mapping: ""
     service:
       # @schema {enum: [ClusterIP, NodePort, LoadBalancer]}
-      # -- Type of the Service.
+      # -- Service type.
       type: LoadBalancer
-      # -- Its annotations. Some load balancers need one to send each source address to the same machine.
+      # -- Service annotations. Some load balancers need an annotation to route each source address to the same machine.
       annotations: {}
       # @schema {free: service}
-      # -- Any other field of its spec, as of `edge.service.spec`. All requests of a device's session have to reach the same edge: keep
-      # `sessionAffinity`, except on AWS, which rejects it (use `values-aws.yaml`).
+      # -- Additional Service spec fields, as in `edge.service.spec`. All requests in a device session must reach the same edge,
+      # so keep `sessionAffinity`, except on AWS, which rejects it (use `values-aws.yaml`).
       spec: {sessionAffinity: ClientIP}
-  # So has MQTT.
+  # MQTT has its own listeners and Service.
   mqtt:
-    # -- Takes values by [MQTT](../../docs/mqtt.md), over TLS at port 8883, with the certificate and the `clientCaSecret` of `edge.https`.
+    # -- Accepts [MQTT](../../docs/mqtt.md) over TLS on port 8883, with the certificate and `clientCaSecret` of `edge.https`.
     enabled: false
-    # -- Plain MQTT at port 1883, too. Passwords and tokens can be read on the way there.
+    # -- Also accepts plaintext MQTT on port 1883, where passwords and tokens are sent unencrypted.
     plaintext: false
     # -- Adds the cluster-internal Service `...-mqtt-ingress` with the plaintext port `mqtt`, to which an Ingress can route MQTT over WebSocket.
     # The public Service does not get this port, and the port never expects the PROXY protocol.
     ingress: false
-    # -- The load balancer of the Service sends the clients' addresses by the PROXY protocol. Most need an annotation for that.
+    # -- Expects the Service's load balancer to pass client addresses with the PROXY protocol. Most load balancers need an
+    # annotation for that.
     proxyProtocol: false
     service:
       # @schema {enum: [ClusterIP, NodePort, LoadBalancer]}
-      # -- Type of the Service.
+      # -- Service type.
       type: LoadBalancer
-      # -- Its annotations.
+      # -- Service annotations.
       annotations: {}
       # @schema {free: service}
-      # -- Any other field of its spec, as of `edge.service.spec`.
+      # -- Additional Service spec fields, as in `edge.service.spec`.
       spec: {}
-  # And CoAP, for UDP alone.
+  # CoAP has its own listeners and Service, for UDP only.
   coap:
-    # -- Takes [CoAP and LwM2M](../../docs/coap.md) over DTLS at port 5684.
+    # -- Accepts [CoAP and LwM2M](../../docs/coap.md) over DTLS on port 5684.
     enabled: false
-    # -- Plain CoAP at port 5683, too. Passwords and tokens can be read on the way there.
+    # -- Also accepts plaintext CoAP on port 5683, where passwords and tokens are sent unencrypted.
     plaintext: false
-    # -- A table of further [resources of LwM2M](../../docs/coap.md#values): `--set-file edge.coap.resources=FILE`.
+    # -- CSV file with additional [LwM2M resources](../../docs/coap.md#values): `--set-file edge.coap.resources=FILE`.
     resources: ""
     service:
       # @schema {enum: [ClusterIP, NodePort, LoadBalancer]}
-      # -- Type of the Service.
+      # -- Service type.
       type: LoadBalancer
-      # -- Its annotations.
+      # -- Service annotations.
       annotations: {}
       # @schema {free: service}
-      # -- Any other field of its spec, as of `edge.service.spec`. A session of DTLS lives at one edge: keep `sessionAffinity`, except
-      # on AWS, which rejects it (use `values-aws.yaml`).
+      # -- Additional Service spec fields, as in `edge.service.spec`. A DTLS session exists on only one edge, so keep
+      # `sessionAffinity`, except on AWS, which rejects it (use `values-aws.yaml`).
       spec: {sessionAffinity: ClientIP}
   service:
     # @schema {enum: [ClusterIP, NodePort, LoadBalancer]}
     # -- Type of the Service for devices and applications.
     type: ClusterIP
     # @schema {minimum: 1, maximum: 65535}
-    # -- Its port of HTTPS.
+    # -- HTTPS port of the Service.
     httpsPort: 443
     # @schema {minimum: 1, maximum: 65535}
-    # -- Its port of HTTP.
+    # -- HTTP port of the Service.
     httpPort: 80
-    # -- Its annotations.
+    # -- Service annotations.
     annotations: {}
     # @schema {free: service}
-    # -- Any other field of its spec: `{loadBalancerSourceRanges: [...], ipFamilyPolicy: PreferDualStack}`. For a Service that is reached from
-    # outside, the default of `externalTrafficPolicy` is `Local`: edges then see the clients' addresses, which `limits.source_*` need.
+    # -- Additional Service spec fields: `{loadBalancerSourceRanges: [...], ipFamilyPolicy: PreferDualStack}`. For an externally
+    # reachable Service, `externalTrafficPolicy` defaults to `Local`, so that edges see the client addresses that
+    # `limits.source_*` needs.
     spec: {}
   # @schema {items: {type: object, required: [name, port], properties: {name: {type: string}, port: {type: integer}, protocol: {enum: [TCP, UDP]}, nodePort: {type: integer}}, additionalProperties: false}}
-  # -- Further ports of pods and Service, `[{name: coap-tcp, port: 5683, protocol: TCP}]`.
+  # -- Additional ports for the pods and the Service, `[{name: coap-tcp, port: 5683, protocol: TCP}]`.
   extraPorts: []
   ingress:
-    # -- Makes an Ingress for `scl.hosts`. It sends plain HTTP if `edge.http.enabled`, else HTTPS, for which most controllers need an annotation.
+    # -- Creates an Ingress for `scl.hosts`. It forwards plain HTTP if `edge.http.enabled` is true, and otherwise HTTPS, for which
+    # most controllers need an annotation.
     enabled: false
     # -- Ingress class.
     className: ""
-    # -- Its annotations.
+    # -- Ingress annotations.
     annotations: {}
     # @schema {items: {type: object}}
-    # -- Its TLS, `[{hosts: [...], secretName: ...}]`.
+    # -- Ingress TLS configuration, `[{hosts: [...], secretName: ...}]`.
     tls: []
   httpRoute:
-    # -- Makes an HTTPRoute (Gateway API) for `scl.hosts`, to the same port as an Ingress.
+    # -- Creates an HTTPRoute (Gateway API) for `scl.hosts`, with the same backend port as the Ingress.
     enabled: false
     # @schema {items: {type: object, required: [name]}}
-    # -- Gateways that it belongs to, `[{name: ..., namespace: ..., sectionName: ...}]`.
+    # -- Gateways to which the route attaches, `[{name: ..., namespace: ..., sectionName: ...}]`.
     parentRefs: []
-    # -- Its annotations.
+    # -- HTTPRoute annotations.
     annotations: {}
   console:
-    # -- Secret with `people.toml`, the users of the [console](../../docs/console.md); empty: there is no console.
+    # -- Secret with `people.toml`, which lists the [console](../../docs/console.md) users; empty: the console is disabled.
     secret: ""
-    # -- Makes all users of the console read-only.
+    # -- Makes all console users read-only.
     readOnly: false
-  # -- ConfigMap with `ca-certificates.crt`, the root certificates for `https` contacts of notifications; empty: those of the image.
+  # -- ConfigMap with `ca-certificates.crt`, the root certificates for `https` notification contacts; empty: the image's root
+  # certificates.
   trustedRoots: ""
   # @schema {settings: edge}
-  # -- Further settings of [edge.toml](../../docs/configuration.md#banyan-edge), sections as maps. Subscribers choose the addresses of
-  # notifications: `routable` excludes the pod itself and its machine, `public` also private networks, including this cluster's. `null` removes a
-  # setting of another file of values.
+  # -- Additional [edge.toml](../../docs/configuration.md#banyan-edge) settings, with sections as maps. Subscribers choose where
+  # notifications are sent, and `egress.reach` restricts them: `routable` excludes the pod itself and its machine, and `public`
+  # also excludes private networks, including this cluster's. `null` removes a setting that another values file sets.
   config:
     worker_threads: 2
     egress: {reach: routable}
     limits: {bodies_bytes_max: 134217728}
   autoscaling:
-    # -- Adapts the number of edges to their load.
+    # -- Scales the number of edges with their load.
     enabled: false
     # @schema {minimum: 1}
-    # -- Smallest number of edges.
+    # -- Minimum number of edges.
     minReplicas: 2
     # @schema {minimum: 1}
-    # -- Largest number of edges.
+    # -- Maximum number of edges.
     maxReplicas: 10
     # @schema {items: {type: object, required: [type]}}
-    # -- Metrics of the load.
+    # -- Metrics on which the autoscaler scales.
     metrics:
       - type: Resource
         resource: {name: cpu, target: {type: Utilization, averageUtilization: 70}}
-    # -- Speed of the adaptation. Long polls and mId sessions end with their edge, so the number shrinks slowly.
+    # -- Scaling behavior. Removing an edge closes its long polls and mId sessions, so the default scales down slowly.
     behavior:
       scaleDown: {stabilizationWindowSeconds: 600, policies: [{type: Pods, value: 1, periodSeconds: 60}]}
-  # -- Requests and limits.
+  # -- Resource requests and limits.
   resources:
     requests: {cpu: 250m, memory: 512Mi}
     limits: {memory: 512Mi}
-  # -- How pods are replaced by an upgrade.
+  # -- Deployment update strategy.
   updateStrategy:
     type: RollingUpdate
     rollingUpdate: {maxUnavailable: 0, maxSurge: 1}
   # @schema {type: [integer, "null"], minimum: 0}
-  # -- Time for which a new edge must have been ready before an old one is stopped; empty: 30 behind a load balancer with health checks of its own
-  # (a Service with `externalTrafficPolicy: Local`), else 0.
+  # -- Seconds for which a new edge must be ready before an old one is stopped; empty: 30 behind a load balancer with its own
+  # health checks (a Service with `externalTrafficPolicy: Local`), otherwise 0.
   minReadySeconds:
   # @schema {type: [integer, "null"], minimum: 0}
-  # -- Time for which a pod that is told to stop still accepts connections, until the load balancer sends no new ones; empty: 30 behind such a load
-  # balancer, whose checks take 10 to 20 s to fail, else 5. Kubernetes 1.29 leaves it out.
+  # -- Seconds for which a terminating pod keeps accepting connections, until the load balancer stops sending new ones; empty: 30
+  # behind a load balancer with its own health checks, which take 10 to 20 s to fail, otherwise 5. Kubernetes 1.29 ignores this
+  # value.
   preStopSeconds:
   # @schema {type: [integer, "null"], minimum: 1}
-  # -- Time for an edge to stop: `edge.preStopSeconds`, and the time for requests in flight (`drain_timeout_ms`, 10 s); empty: both and 15 s.
+  # -- Seconds allowed for an edge to shut down. Must cover `edge.preStopSeconds` and the draining of requests in flight
+  # (`drain_timeout_ms`, 10 s); empty: their sum plus 15 s.
   terminationGracePeriodSeconds:
   podDisruptionBudget:
-    # -- Keeps evictions from taking all edges at once. Not made for a single one.
+    # -- Prevents evictions from stopping all edges at the same time. Not created for a single edge.
     enabled: true
     # @schema {type: [integer, string]}
-    # -- Edges that may be away at once.
+    # -- Maximum number of unavailable edges.
     maxUnavailable: 1
   spread:
     # @schema {enum: [hard, soft, none]}
-    # -- Edges on different machines.
+    # -- Spreads edges across machines.
     machines: soft
     # @schema {enum: [hard, soft, none]}
-    # -- Edges evenly over zones.
+    # -- Spreads edges evenly across zones.
     zones: soft
-  # -- Affinity, in the place of `edge.spread.machines`.
+  # -- Pod affinity rules; replaces `edge.spread.machines`.
   affinity: {}
   # @schema {items: {type: object}}
-  # -- Topology spread constraints, in the place of `edge.spread.zones`. The label selector is added.
+  # -- Topology spread constraints; replaces `edge.spread.zones`. The chart adds the label selector.
   topologySpreadConstraints: []
-  # -- Ready: it knows the cluster's map and is not stopping.
+  # -- Readiness probe. An edge is ready when it has the shard map and is not shutting down.
   readinessProbe:
     httpGet: {path: /readyz, port: admin}
     periodSeconds: 5
     timeoutSeconds: 3
     failureThreshold: 2
-  # -- Alive: the process answers.
+  # -- Liveness probe. It checks only that the process responds.
   livenessProbe:
     httpGet: {path: /healthz, port: admin}
     periodSeconds: 10
     timeoutSeconds: 5
     failureThreshold: 6
   serviceAccount:
-    # -- Makes a service account for the edges. Its token is not mounted.
+    # -- Creates a service account for edges. Its token is not mounted.
     create: true
-    # -- Its name; empty: made from the release's.
+    # -- Service account name; empty: derived from the release name.
     name: ""
-    # -- Its annotations.
+    # -- Service account annotations.
     annotations: {}
-  # -- Labels of the pods.
+  # -- Labels for edge pods.
   podLabels: {}
-  # -- Annotations of the pods.
+  # -- Annotations for edge pods.
   podAnnotations: {}
-  # -- Labels of machines that may run them.
+  # -- Labels of the machines on which edge pods may run.
   nodeSelector: {}
   # @schema {items: {type: object}}
-  # -- Taints that they tolerate.
+  # -- Tolerations for edge pods.
   tolerations: []
-  # -- Priority class.
+  # -- Priority class for edge pods.
   priorityClassName: ""
   # @schema {free: pod}
-  # -- Any other field of the pods' spec.
+  # -- Additional pod spec fields.
   podSpec: {}
   # @schema {items: {type: string}}
-  # -- Further arguments of `banyan-edge`.
+  # -- Additional arguments for `banyan-edge`.
   extraArgs: []
   # @schema {items: {type: object, required: [name]}}
-  # -- Further variables.
+  # -- Additional environment variables.
   extraEnv: []
   # @schema {items: {type: object}}
-  # -- Secrets and ConfigMaps with further variables.
+  # -- Secrets and ConfigMaps with additional environment variables.
   extraEnvFrom: []
   # @schema {items: {type: object, required: [name]}}
-  # -- Further volumes.
+  # -- Additional volumes.
   extraVolumes: []
   # @schema {items: {type: object, required: [name, mountPath]}}
-  # -- Where they are mounted.
+  # -- Additional volume mounts.
   extraVolumeMounts: []
   # @schema {items: {type: object, required: [name]}}
-  # -- Further containers.
+  # -- Additional containers.
   extraContainers: []
   # @schema {items: {type: object, required: [name]}}
-  # -- Containers that run before.
+  # -- Init containers.
   initContainers: []
 
 # == Certificates, keys and credentials
 
 tls:
   # @schema {enum: [generated, certManager, existing, none]}
-  # -- Source of the certificates. `generated`: a job makes a CA and certificates for ten years, once, and discards the CA's key; for trying out.
-  # `certManager`: cert-manager makes and renews them. `existing`: Secrets of yours. `none`: connections between nodes and edges are not encrypted.
+  # -- Source of the certificates. `generated`: a job creates a CA and ten-year certificates once, and discards the CA key; for
+  # evaluation. `certManager`: cert-manager issues and renews them. `existing`: your own Secrets. `none`: connections between
+  # nodes and edges are not encrypted.
   source: generated
-  # -- For `certManager`: the issuer of the certificates between nodes and edges, `{name: ..., kind: Issuer}`. It must sign for the names
-  # `banyan-node` and `banyan-edge`, and issue no certificates for other uses. Empty: a CA of the release's own.
+  # -- For `certManager`: the issuer of the certificates for connections between nodes and edges, `{name: ..., kind: Issuer}`. It
+  # must sign the names `banyan-node` and `banyan-edge`, and must not issue certificates for any other purpose. Empty: a dedicated
+  # CA for this release.
   issuer: {}
-  # -- For `certManager`: lifetime of the certificates. They are renewed after two thirds, without a restart.
+  # -- For `certManager`: certificate lifetime. Certificates are renewed after two thirds of their lifetime, without a restart.
   duration: 2160h
   # -- For `existing`: Secret with `ca.crt`, `tls.crt` and `tls.key` for the name `banyan-node`.
   nodeSecret: ""
-  # -- For `existing`: the same for the name `banyan-edge`.
+  # -- For `existing`: Secret with `ca.crt`, `tls.crt` and `tls.key` for the name `banyan-edge`.
   edgeSecret: ""
 
 keys:
-  # -- Keeps root keys of M2M nodes, for gateways that bootstrap or connect with pre-shared keys.
+  # -- Stores the root keys of M2M nodes, for gateways that bootstrap or connect with pre-shared keys.
   enabled: true
-  # -- Secret with the key-encryption key as `kek`: 32 octets in hexadecimal digits or Base64. Empty: a job makes one, once. Keep a copy elsewhere:
-  # backups do not contain it, and without it all stored keys are lost.
+  # -- Secret with the key-encryption key as `kek`: 32 bytes in hex or Base64. Empty: a job generates the key once. Keep a copy
+  # elsewhere, because backups do not contain it and stored keys cannot be decrypted without it.
   secret: ""
   # @schema {items: {type: string}}
-  # -- Names of older key-encryption keys in that Secret, until the newest one has replaced them.
+  # -- Names of previous key-encryption keys in `keys.secret`. Keep them until the current key has replaced them.
   old: []
 
 credentials:
-  # -- Secret with `credentials.toml`: `[[credentials]]` tables of [edge.toml](../../docs/configuration.md#banyan-edge). Empty: a job makes one,
-  # once, with a token for an administrator. Other tokens are made by `banyan ctl token create` and need no restart.
+  # -- Secret with `credentials.toml`, which contains `[[credentials]]` tables as in
+  # [edge.toml](../../docs/configuration.md#banyan-edge). Empty: a job creates the Secret once, with an administrator token.
+  # Create other tokens with `banyan ctl token create`, which needs no restart.
   secret: ""
 
 # == Backup and restore
 
 objectStore:
-  # -- Secret with `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`; empty: the service account gives access.
+  # -- Secret with `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`; empty: the service account provides access.
   secret: ""
-  # -- Region.
+  # -- Region of the object store.
   region: ""
-  # -- `https://host[:port]` of a store that is not Amazon's.
+  # -- `https://host[:port]` of an S3-compatible store other than Amazon S3.
   endpoint: ""
 
 backup:
-  # -- Makes backups by a CronJob, each in a separate folder.
+  # -- Creates backups with a CronJob, each in a separate directory.
   enabled: false
   # @schema {enum: [pod, job]}
-  # -- Name of the folder. `pod`: that of the job's pod, so a failed try is followed by a whole new backup. `job`: that of the job, which is known
-  # before the pod starts, as with release 0.1.0; further tries continue in the same folder.
+  # -- How the backup directory is named. `pod`: after the job's pod, so a retry starts a completely new backup. `job`: after the
+  # job, as in release 0.1.0, so the name is known before the pod starts and retries continue in the same directory.
   folder: pod
   # @schema {pattern: "^(s3://[^/]+(/.*)?)?$"}
-  # -- `s3://bucket/prefix`.
+  # -- Backup location, `s3://bucket/prefix`.
   place: ""
-  # -- Time of the backups, in the notation of cron.
+  # -- Backup schedule, in cron syntax.
   schedule: "17 2 * * *"
   # -- Reads each backup back, and fails if it is incomplete or damaged.
   verify: true
 
 restore:
   # @schema {pattern: "^(s3://[^/]+/.+)?$"}
-  # -- `s3://bucket/prefix/name` of a backup to found a new cluster from. Remove it once all nodes are ready.
+  # -- Backup from which to initialize a new cluster, `s3://bucket/prefix/name`. Remove this value once all nodes are ready.
   place: ""
 
 # == Metrics
 
 metrics:
   # @schema {enum: [none, PodMonitor, ServiceMonitor]}
-  # -- Object that makes the Prometheus operator scrape nodes and edges.
+  # -- Kind of object that configures the Prometheus operator to scrape nodes and edges.
   monitor: none
-  # -- Interval between two scrapes.
+  # -- Scrape interval.
   interval: 30s
-  # -- Labels by which your Prometheus finds monitors and rules.
+  # -- Labels by which your Prometheus selects monitors and rules.
   labels: {}
   # @schema {items: {type: object}}
-  # -- Relabelings of the scraped targets.
+  # -- Relabelings for the scrape targets.
   relabelings: []
-  # -- Makes a PrometheusRule of the alerts in `files/alerts.yaml`.
+  # -- Creates a PrometheusRule with the alerts in `files/alerts.yaml`.
   rules: false
-  # -- Address of this release's `docs` on a server of yours, or of the page of runbooks itself if it has another name (`.../runbooks.html`). The
-  # alerts link to it (`runbook_url`); empty: they name their section of [the runbooks](../../docs/runbooks.md), without a link.
+  # -- URL at which you host this release's `docs`, or the URL of the runbooks page if it has another name (`.../runbooks.html`).
+  # Alerts link to it in `runbook_url`; empty: alerts name their section of [the runbooks](../../docs/runbooks.md) without a link.
   docsUrl: ""
-  # -- Makes a ConfigMap of each dashboard in `files/dashboards`, for Grafana's sidecar.
+  # -- Creates a ConfigMap for each dashboard in `files/dashboards`, for the Grafana sidecar.
   dashboards: false
-  # -- Labels by which the sidecar finds them.
+  # -- Labels by which the Grafana sidecar selects the dashboards.
   dashboardLabels: {grafana_dashboard: "1"}
 
 # == Network policies
 
 networkPolicy:
-  # -- Allows only nodes, edges and jobs to connect to nodes, and nodes only to each other. The edges' public ports stay open to all.
+  # -- Allows only nodes, edges and jobs to connect to nodes, and nodes to connect only to each other. The edges' public ports
+  # stay open to all.
   enabled: false
   # @schema {items: {type: object}}
-  # -- Sources that may scrape metrics, as `from` of a NetworkPolicy; empty: every pod.
+  # -- Sources that may scrape metrics, as a NetworkPolicy `from` list; empty: every pod.
   metricsFrom: []
   # @schema {items: {type: object}}
-  # -- Further sources that may connect to the edges' public ports, besides this release's own pods, likewise; empty: all.
+  # -- Sources that may connect to the edges' public ports in addition to this release's pods, as a NetworkPolicy `from` list;
+  # empty: all.
   edgeFrom: []
   # @schema {items: {type: object}}
-  # -- Further ingress rules of nodes.
+  # -- Additional ingress rules for nodes.
   nodeIngress: []
   # @schema {items: {type: object}}
-  # -- Further egress rules of nodes.
+  # -- Additional egress rules for nodes.
   nodeEgress: []
 
 # == All pods
@@ -597,14 +617,14 @@ networkPolicy:
 log:
   # -- Log level, as in `RUST_LOG`.
   filter: info
-  # -- Writes the log as JSON.
+  # -- Writes logs as JSON.
   json: true
 
 # @schema {enum: ["0.0.0.0", "[::]"]}
-# -- Address that nodes and edges listen on. `[::]` for clusters with IPv6, alone or beside IPv4.
+# -- Address on which nodes and edges listen. Use `[::]` for IPv6-only and dual-stack clusters.
 listenAddress: 0.0.0.0
 
-# -- Security context of all pods. Set `runAsUser`, `runAsGroup` and `fsGroup` to null where the platform chooses them (OpenShift).
+# -- Security context for all pods. Set `runAsUser`, `runAsGroup` and `fsGroup` to null if the platform assigns them (OpenShift).
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 65532
@@ -613,42 +633,42 @@ podSecurityContext:
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
 
-# -- Security context of all containers.
+# -- Security context for all containers.
 securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
   capabilities: {drop: [ALL]}
 
-# Jobs: certificates and keys of a first installation, members that leave, backups, `helm test`.
+# Jobs generate certificates and keys on first installation, remove members, create backups and run `helm test`.
 jobs:
-  # -- Requests and limits.
+  # -- Resource requests and limits for jobs.
   resources:
     requests: {cpu: 100m, memory: 128Mi}
     limits: {memory: 256Mi}
-  # -- Labels of the pods.
+  # -- Labels for job pods.
   podLabels: {}
-  # -- Annotations of the pods.
+  # -- Annotations for job pods.
   podAnnotations: {}
-  # -- Labels of machines that may run them.
+  # -- Labels of the machines on which job pods may run.
   nodeSelector: {}
   # @schema {items: {type: object}}
-  # -- Taints that they tolerate.
+  # -- Tolerations for job pods.
   tolerations: []
-  # -- Priority class.
+  # -- Priority class for job pods.
   priorityClassName: ""
   # @schema {free: pod}
-  # -- Any other field of the pods' spec.
+  # -- Additional pod spec fields.
   podSpec: {}
   # @schema {items: {type: object, required: [name]}}
-  # -- Further variables.
+  # -- Additional environment variables.
   extraEnv: []
   # @schema {items: {type: object, required: [name]}}
-  # -- Further volumes.
+  # -- Additional volumes.
   extraVolumes: []
   # @schema {items: {type: object, required: [name, mountPath]}}
-  # -- Where they are mounted.
+  # -- Additional volume mounts.
   extraVolumeMounts: []
 
 # @schema {items: {type: [object, string]}}
-# -- Further objects, as maps or as text; templates in them are rendered.
+# -- Additional objects, as maps or strings. Templates in them are rendered.
 extraObjects: []

@@ -160,13 +160,13 @@ def test_more_nodes_restart_nobody(cluster):
 
 def test_never_fewer_nodes_than_replicas_of_a_shard(cluster):
     install(cluster, replicas=5)
-    assert "\n  node.replicas: each shard has 3 replicas" in upgrade(cluster, replicas=2)
+    assert "\n  node.replicas: cannot scale down to 2, because each shard has 3 replicas" in upgrade(cluster, replicas=2)
     assert cluster.written == []
 
 
 def test_storage_size_cannot_change_by_upgrade(cluster):
     install(cluster, persistence={"size": "20Gi"})
-    assert "\n  node.persistence.size: it is 20Gi, and" in upgrade(cluster, persistence={"size": "30Gi"})
+    assert "\n  node.persistence.size: the current size is 20Gi, and" in upgrade(cluster, persistence={"size": "30Gi"})
     assert cluster.written == []
     assert isinstance(upgrade(cluster, persistence={"size": "20480Mi"}), list)
     # The steps of docs/kubernetes.md: without its StatefulSet the pods go on, and the next upgrade makes it anew.
@@ -258,10 +258,10 @@ def test_members_of_each_zone_leave_before_their_pods_go(cluster, node, left):
 
 
 @pytest.mark.parametrize("before, after, why", [
-    ({}, {"zones": ZONES}, "the nodes are in no zone now"),
-    ({"zones": ZONES}, {}, "the nodes are in zones now"),
-    ({"zones": ZONES}, {"zones": ["a", "b", "d"]}, "only 2 of the nodes would stay for the 3 replicas of each shard"),
-    ({"zones": ZONES}, {"zones": ["a"]}, "only 1 of the nodes would stay"),
+    ({}, {"zones": ZONES}, "adding zones to a release without zones would delete"),
+    ({"zones": ZONES}, {}, "removing all zones would delete"),
+    ({"zones": ZONES}, {"zones": ["a", "b", "d"]}, "only 2 of the nodes would remain for the 3 replicas of each shard"),
+    ({"zones": ZONES}, {"zones": ["a"]}, "only 1 of the nodes would remain"),
 ])
 def test_no_zone_goes_with_its_data(cluster, before, after, why):
     install(cluster, **before)

@@ -79,8 +79,8 @@ def test_a_tag_tells_the_release(tag, knows):
 def test_notes_name_what_is_left_out():
     values = {"edge": {"config": {"mid": {"links": "own"}}, "image": {"tag": "0.1.0"}}}
     notes = render.files(values)["banyan/templates/NOTES.txt"]
-    assert "Left out, since release 0.1.0 of the edges does not know it: mid.links\n" in notes
-    assert "Left out" not in render.files({})["banyan/templates/NOTES.txt"]
+    assert "Omitted settings that edge release 0.1.0 does not support: mid.links\n" in notes
+    assert "Omitted settings" not in render.files({})["banyan/templates/NOTES.txt"]
 
 
 def test_tables_that_an_older_edge_does_not_know_are_left_out():
@@ -88,7 +88,7 @@ def test_tables_that_an_older_edge_does_not_know_are_left_out():
     assert "[[coap.plain]]" in render.render(values)["ConfigMap/banyan-edge"]["data"]["edge.toml"]
     values["edge"]["image"] = {"tag": "0.2.0"}
     assert "coap" not in render.render(values)["ConfigMap/banyan-edge"]["data"]["edge.toml"]
-    assert "does not know it: coap.plain\n" in render.files(values)["banyan/templates/NOTES.txt"]
+    assert "does not support: coap.plain\n" in render.files(values)["banyan/templates/NOTES.txt"]
 
 
 @pytest.mark.parametrize("node, wait", [

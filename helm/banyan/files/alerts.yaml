@@ -1,7 +1,8 @@
-# Rules for Prometheus. docs/runbooks.md has a section for each.
+# Prometheus alerting rules. docs/runbooks.md has a section for each alert.
 #
-# What a program tells ends with it, and so would each alert about it. So some look for who has told something within three days and does not now.
-# Of a disk nodes tell, and gateways, which alone tell whether they are registered; `up` does not say what it is about.
+# A process's metrics disappear when it exits, and alerts on them would resolve. Some rules therefore look for targets that
+# reported within the last three days but no longer do. `up` does not identify the kind of target, so the rules use other metrics:
+# nodes and gateways export disk metrics, and only gateways export banyan_gateway_registered.
 groups:
   - name: banyan-nodes
     rules:
@@ -14,39 +15,39 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: No node tells anything any more. Without nodes nothing is served.
+          summary: No node is reporting metrics. Without nodes, no requests are served.
           runbook: docs/runbooks.md#banyanallnodesdown
       - alert: BanyanNodeDown
         expr: up == 0 and on (namespace, job, instance) last_over_time(banyan_disk_well[3d])
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} does not answer. If one more node is lost, shards may stop."
+          summary: "{{ $labels.instance }} is not responding. If another node fails, shards may become unavailable."
           runbook: docs/runbooks.md#banyannodedown
       - alert: BanyanNodeNotReady
         expr: banyan_ready == 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} cannot do its part. Its /readyz says why."
+          summary: "{{ $labels.instance }} is not ready. Its /readyz endpoint reports the reason."
           runbook: docs/runbooks.md#banyannodenotready
       - alert: BanyanNoLeader
         expr: banyan_groups{role="Candidate"} > 0
-        # Longer than two scrapes are apart: an election may be under way in one of them.
+        # Longer than the scrape interval, because a single scrape may catch an election in progress.
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} groups of {{ $labels.instance }} have no leader. Their requests are answered 503."
+          summary: "{{ $value }} Raft groups on {{ $labels.instance }} have no leader. Their requests fail with 503."
           runbook: docs/runbooks.md#banyannoleader
       - alert: BanyanClockWrong
         expr: abs(banyan_clock_offset_seconds) >= 1
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "The clock of {{ $labels.member }} differs from the others by {{ $value | humanizeDuration }}. New resources get its time."
+          summary: "The clock on {{ $labels.member }} is off by {{ $value | humanizeDuration }} from the other members. Resources that it creates get wrong timestamps."
           runbook: docs/runbooks.md#banyanclockwrong
       - alert: BanyanReplicaSilent
-        # One alert for all groups, and none where BanyanNodeDown names the node.
+        # Fire once for all groups, and not at all if BanyanNodeDown already identifies the node.
         expr: |
           count by (namespace) (banyan_group_silent_voters > 0)
             unless on (namespace) (
@@ -56,26 +57,26 @@ groups:
         for: 3m
         labels: {severity: warning}
         annotations:
-          summary: "Replicas of {{ $value }} groups do not answer their leaders. If one more is lost, these groups may stop."
+          summary: "Replicas in {{ $value }} Raft groups are not responding to their leaders. If another replica fails, these groups may become unavailable."
           runbook: docs/runbooks.md#banyanreplicasilent
       - alert: BanyanReplicaStopped
         expr: banyan_group_stopped == 1
         labels: {severity: critical}
         annotations:
-          summary: The replica of group {{ $labels.group }} stopped and serves no more until its node is restarted.
+          summary: A replica of Raft group {{ $labels.group }} has stopped and is unavailable until its node restarts.
           runbook: docs/runbooks.md#banyanreplicastopped
       - alert: BanyanReplicaBehind
         expr: banyan_group_committed_index - banyan_group_applied_index > 1024
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: The replica of group {{ $labels.group }} does not catch up.
+          summary: A replica of Raft group {{ $labels.group }} is lagging and not catching up.
           runbook: docs/runbooks.md#banyanreplicabehind
       - alert: BanyanLeadersChange
         expr: changes(banyan_group_term[15m]) > 10
         labels: {severity: warning}
         annotations:
-          summary: Group {{ $labels.group }} had {{ $value }} elections in a quarter of an hour.
+          summary: Raft group {{ $labels.group }} held {{ $value }} elections in 15 minutes.
           runbook: docs/runbooks.md#banyanleaderschange
       - alert: BanyanDiskTooSlow
         expr: |
@@ -84,40 +85,40 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: Writes wait for a node's disk.
+          summary: A slow disk on a node is delaying writes.
           runbook: docs/runbooks.md#banyandisktooslow
       - alert: BanyanDiskNotWell
         expr: banyan_disk_well == 0
         labels: {severity: critical}
         annotations:
-          summary: A node's disk is nearly full or does not answer. The node leads nothing.
+          summary: A node's disk is nearly full or unresponsive. The node leads no shards.
           runbook: docs/runbooks.md#banyandisknotwell
       - alert: BanyanDiskFills
         expr: banyan_disk_free_bytes < banyan_disk_bytes / 3 or banyan_disk_free_bytes < 2147483648
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value | humanize1024 }}B are free on a node's disk."
+          summary: "Only {{ $value | humanize1024 }}B of disk space is free on a node."
           runbook: docs/runbooks.md#banyandiskfills
       - alert: BanyanNoEdges
         expr: banyan_edges == 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: No edge takes deliveries of a node. Notifications wait.
+          summary: No edge is accepting deliveries from a node. Its notifications are queued.
           runbook: docs/runbooks.md#banyannoedges
       - alert: BanyanNotificationsWait
         expr: banyan_outbox_oldest_age_seconds > 3600
         for: 5m
         labels: {severity: info}
         annotations:
-          summary: A contact has not taken its notifications for {{ $value | humanizeDuration }}.
+          summary: A contact has not accepted its notifications for {{ $value | humanizeDuration }}.
           runbook: docs/runbooks.md#banyannotificationswait
       - alert: BanyanSubscribersLost
         expr: increase(banyan_deliveries_total{result="given_up"}[1h]) > 0
         labels: {severity: info}
         annotations:
-          summary: Contacts did not answer for so long that their subscriptions ended.
+          summary: Subscriptions were deleted because their contacts failed for too long.
           runbook: docs/runbooks.md#banyansubscriberslost
   - name: banyan-edges
     rules:
@@ -126,21 +127,21 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: No edge takes requests. Devices and applications are not served.
+          summary: No edge is accepting requests. Devices and applications have no service.
           runbook: docs/runbooks.md#banyanalledgesdown
       - alert: BanyanEdgeDown
         expr: up == 0 and on (namespace, job, instance) last_over_time(banyan_edge_ready[3d])
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} does not answer. Other edges serve, if there are any."
+          summary: "{{ $labels.instance }} is not responding. Any other edges keep serving."
           runbook: docs/runbooks.md#banyanedgedown
       - alert: BanyanEdgeNotReady
         expr: banyan_edge_ready == 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: An edge takes no requests. Its /readyz says why.
+          summary: An edge is not ready to accept requests. Its /readyz endpoint reports the reason.
           runbook: docs/runbooks.md#banyanedgenotready
       - alert: BanyanRequestsRefused
         expr: |
@@ -149,7 +150,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: More than one request in a hundred is answered 503.
+          summary: More than 1% of requests are failing with 503.
           runbook: docs/runbooks.md#banyanrequestsrefused
       - alert: BanyanRequestsSlow
         expr: |
@@ -157,20 +158,20 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: One request in a hundred takes longer than {{ $value | humanizeDuration }}.
+          summary: The 99th percentile of request latency is {{ $value | humanizeDuration }}.
           runbook: docs/runbooks.md#banyanrequestsslow
       - alert: BanyanInternalErrors
         expr: sum by (namespace) (increase(banyan_edge_requests_total{status="500"}[10m])) > 0
         labels: {severity: warning}
         annotations:
-          summary: Requests are answered 500.
+          summary: Requests are failing with 500.
           runbook: docs/runbooks.md#banyaninternalerrors
       - alert: BanyanRevocationsNotHeard
         expr: banyan_edge_mid_closures_age_seconds > 2
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: An edge does not hear which keys are revoked.
+          summary: An edge is not receiving key revocation updates.
           runbook: docs/runbooks.md#banyanrevocationsnotheard
       - alert: BanyanHandshakesFail
         expr: |
@@ -179,13 +180,13 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: More gateways fail to connect than succeed.
+          summary: More gateway handshakes are failing than succeeding.
           runbook: docs/runbooks.md#banyanhandshakesfail
       - alert: BanyanAuditLost
         expr: increase(banyan_edge_audit_lost_total[5m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: Refusals on mId come faster than the audit log takes them.
+          summary: The audit log is dropping mId rejections because they arrive too fast.
           runbook: docs/runbooks.md#banyanauditlost
       - alert: BanyanDeviceSessionsFail
         expr: |
@@ -194,7 +195,7 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: More than one in ten sessions of managed devices fails.
+          summary: More than 10% of managed device sessions are failing.
           runbook: docs/runbooks.md#banyandevicesessionsfail
       - alert: BanyanCoapMessagesDropped
         expr: |
@@ -203,7 +204,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: More than one in ten messages of CoAP gets no answer.
+          summary: More than 10% of CoAP messages are being dropped without a response.
           runbook: docs/runbooks.md#banyancoapmessagesdropped
   - name: banyan-gateways
     rules:
@@ -212,7 +213,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: A gateway does not reach its NSCL, or is refused there.
+          summary: A gateway cannot reach its NSCL, or the NSCL rejects it.
           runbook: docs/runbooks.md#banyangatewaynotregistered
   - name: banyan-programs
     rules:
@@ -221,18 +222,18 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: The certificate of [{{ $labels.settings }}] cannot be read again. What was read before is used until the program ends.
+          summary: The certificate in [{{ $labels.settings }}] cannot be reloaded. The process uses the previously loaded certificate until it exits.
           runbook: docs/runbooks.md#banyancertificateunusable
       - alert: BanyanCertificateExpires
         expr: banyan_certificate_expiry_time_seconds - time() < 7 * 86400
         labels: {severity: warning}
         annotations:
-          summary: The certificate of [{{ $labels.settings }}] expires in {{ $value | humanizeDuration }}.
+          summary: The certificate in [{{ $labels.settings }}] expires in {{ $value | humanizeDuration }}.
           runbook: docs/runbooks.md#banyancertificateexpires
       - alert: BanyanRestarts
-        # An upgrade, a rollback and a drain in a row are three starts of each node. A program that fails is started again and again.
+        # An upgrade, a rollback and a drain in a row start each node three times. A crash loop starts it far more often.
         expr: changes(banyan_process_start_time_seconds[1h]) > 5
         labels: {severity: warning}
         annotations:
-          summary: A program was started {{ $value }} times within an hour.
+          summary: A process started {{ $value }} times in the last hour.
           runbook: docs/runbooks.md#banyanrestarts

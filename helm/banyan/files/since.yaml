@@ -1,4 +1,4 @@
-# The release that began each option and setting which an older program would refuse. `helm/check --bless` writes the settings.
+# The release that introduced each option and setting that an older binary would reject. `helm/check --bless` writes the settings.
 options:
   ctl status --expect-all: 0.2.0
 node:

@@ -1,6 +1,7 @@
 {{/* Names, labels, images and addresses. */}}
 
-{{/* Prefix of all names. Cut so that the longest name made of it, with an ordinal or a job's number behind, stays a label. */}}
+{{/* The prefix of all object names. Truncated so that the longest derived name, including an ordinal or job number, is still a
+     valid label. */}}
 {{- define "banyan.name" -}}
 {{- $name := default .Chart.Name .Values.nameOverride -}}
 {{- if .Values.fullnameOverride -}}
@@ -16,8 +17,8 @@
 {{- default .Release.Namespace .Values.namespaceOverride -}}
 {{- end -}}
 
-{{/* What selects pods: root, component, zone (none: of all zones). Selectors cannot change, so nothing of it may ever: no version, no value but
-     the name's. */}}
+{{/* Pod selector labels. Arguments: root, component, zone (omit to select all zones). Selectors are immutable, so they must not
+     contain the version or any value other than the name. */}}
 {{- define "banyan.selector" -}}
 {{ include "banyan.release" .root }}
 app.kubernetes.io/component: {{ .component }}
@@ -26,13 +27,13 @@ topology.kubernetes.io/zone: {{ . | quote }}
 {{- end }}
 {{- end -}}
 
-{{/* What selects every pod of the release. */}}
+{{/* Selector labels that match every pod in the release. */}}
 {{- define "banyan.release" -}}
 app.kubernetes.io/name: {{ default .Chart.Name .Values.nameOverride | trunc 63 | trimSuffix "-" }}
 app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end -}}
 
-{{/* Name, namespace and labels of an object: root, component, name (what stands behind the prefix) or fullName. */}}
+{{/* An object's name, namespace and labels. Arguments: root, component, and either name (appended to the prefix) or fullName. */}}
 {{- define "banyan.metadata" -}}
 name: {{ default (printf "%s-%s" (include "banyan.name" .root) (default "" .name)) .fullName }}
 namespace: {{ include "banyan.namespace" .root }}
@@ -47,29 +48,29 @@ labels:
   {{- end }}
 {{- end -}}
 
-{{/* An image: root, image (repository, tag, digest). */}}
+{{/* An image reference. Arguments: root, image (repository, tag, digest). */}}
 {{- define "banyan.image" -}}
 {{- with .root.Values.image.registry }}{{ trimSuffix "/" . }}/{{ end -}}
 {{- .image.repository -}}
 {{- if .image.digest }}@{{ .image.digest }}{{ else }}:{{ coalesce .image.tag .root.Values.image.tag .root.Chart.AppVersion }}{{ end -}}
 {{- end -}}
 
-{{/* The domain below which each node's pod has its name, ready or not. */}}
+{{/* The DNS domain in which each node pod has a name, even before it is ready. */}}
 {{- define "banyan.peers" -}}
 {{- include "banyan.name" . }}-peers.{{ include "banyan.namespace" . }}.svc.{{ .Values.clusterDomain }}
 {{- end -}}
 
-{{/* Ready nodes, whichever answers. */}}
+{{/* The address of the Service that routes to any ready node. */}}
 {{- define "banyan.nodes" -}}
 {{- include "banyan.name" . }}-nodes.{{ include "banyan.namespace" . }}.svc.{{ .Values.clusterDomain }}:7000
 {{- end -}}
 
-{{/* The address by which the members know the node with an ordinal: root, set (name of its StatefulSet), ordinal. */}}
+{{/* A node's advertised member address. Arguments: root, set (the StatefulSet name), ordinal. */}}
 {{- define "banyan.member" -}}
 {{- .set }}-{{ .ordinal }}.{{ include "banyan.peers" .root }}:7000
 {{- end -}}
 
-{{/* Where others reach this SCL, as far as the values say it. */}}
+{{/* The public URI of this SCL, if the values determine it. */}}
 {{- define "banyan.publicUri" -}}
 {{- if .Values.scl.publicUri -}}
 {{- .Values.scl.publicUri -}}
@@ -78,8 +79,8 @@ https://{{ first .Values.scl.hosts }}
 {{- end -}}
 {{- end -}}
 
-{{/* The same for edges, which would tell the address that they listen on. Where devices come from outside it stays open without a name from the
-     values: an edge that has none links to the name by which it was reached. */}}
+{{/* The public URI for edges, which would otherwise advertise their listen address. Empty if the edges are exposed externally and
+     the values specify no name: an edge without a public URI builds links from the host name in the request. */}}
 {{- define "banyan.edgePublicUri" -}}
 {{- $edge := .Values.edge -}}
 {{- if include "banyan.publicUri" . -}}
@@ -92,7 +93,7 @@ https://{{ first .Values.scl.hosts }}
 {{- end -}}
 {{- end -}}
 
-{{/* Names of Secrets: of certificates, keys and credentials. A Secret of yours goes first. */}}
+{{/* Names of the Secrets with certificates, keys and credentials. A user-provided Secret takes precedence. */}}
 {{- define "banyan.nodeTlsSecret" -}}
 {{- if eq .Values.tls.source "existing" }}{{ .Values.tls.nodeSecret }}{{ else }}{{ include "banyan.name" . }}-node-tls{{ end -}}
 {{- end -}}
@@ -113,7 +114,7 @@ https://{{ first .Values.scl.hosts }}
 {{- default (printf "%s-credentials" (include "banyan.name" .)) .Values.credentials.secret -}}
 {{- end -}}
 
-{{/* The names that a certificate of the edges is for: what devices use, and the Service. */}}
+{{/* The DNS names in the edge certificate: the public host names and the Service names. */}}
 {{- define "banyan.httpsNames" -}}
 {{- $service := printf "%s-edge" (include "banyan.name" .) -}}
 {{- $namespaced := printf "%s.%s" $service (include "banyan.namespace" .) -}}

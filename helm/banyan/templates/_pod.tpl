@@ -1,7 +1,7 @@
-{{/* What pods have in common. */}}
+{{/* Helpers shared by all pods. */}}
 
-{{/* Labels and annotations of pods: root, component, values, annotations. No version among them: a pod is replaced when what it runs
-     changes, not when the chart does. */}}
+{{/* Pod labels and annotations. Arguments: root, component, values, annotations. They omit the version, so that a pod is replaced
+     only when its contents change, not on every chart upgrade. */}}
 {{- define "banyan.podMetadata" -}}
 labels:
   {{- include "banyan.selector" . | nindent 2 }}
@@ -14,7 +14,7 @@ annotations:
 {{- end }}
 {{- end -}}
 
-{{/* Fields of a pod's spec that are not about what runs in it: root, values, token (whether it talks to the API server). */}}
+{{/* Pod spec fields other than containers and volumes. Arguments: root, values, token (whether the pod calls the API server). */}}
 {{- define "banyan.podSpec" -}}
 automountServiceAccountToken: {{ default false .token }}
 securityContext:
@@ -39,7 +39,8 @@ tolerations:
 {{- end }}
 {{- end -}}
 
-{{/* How the pods of a component are spread over machines and zones: root, component, values, zone (the only one for them, if any). */}}
+{{/* Spreads a component's pods across machines and zones. Arguments: root, component, values, zone (optional; pins the pods to
+     that zone). */}}
 {{- define "banyan.spread" -}}
 {{- $selector := include "banyan.selector" . | fromYaml -}}
 {{- $spread := .values.spread -}}
@@ -56,7 +57,7 @@ tolerations:
 {{- $machines := default dict $affinity.nodeAffinity -}}
 {{- $required := default dict $machines.requiredDuringSchedulingIgnoredDuringExecution -}}
 {{- $isInZone := dict "key" "topology.kubernetes.io/zone" "operator" "In" "values" (list .zone) -}}
-{{- /* One of the terms has to hold, and all of what is in it. */ -}}
+{{- /* Terms are ORed and the expressions within a term are ANDed, so add the zone to every term. */ -}}
 {{- $terms := list -}}
 {{- range default (list dict) $required.nodeSelectorTerms -}}
 {{- $terms = append $terms (merge (dict "matchExpressions" (append (default list .matchExpressions) $isInZone)) .) -}}
@@ -82,7 +83,7 @@ topologySpreadConstraints:
 {{- end }}
 {{- end -}}
 
-{{/* Variables by which `banyan ctl` finds a node and its certificates, in nodes and jobs: root, node. */}}
+{{/* Environment variables that give `banyan ctl` a node address and certificates, in nodes and jobs. Arguments: root, node. */}}
 {{- define "banyan.ctlEnv" -}}
 - name: BANYAN_NODE
   value: {{ .node | quote }}
@@ -96,14 +97,15 @@ topologySpreadConstraints:
 {{- end }}
 {{- end -}}
 
-{{/* The same for jobs. Where network policies are on, a new pod is let in to the nodes some seconds after its start. */}}
+{{/* The same variables for jobs, plus a connect timeout: with network policies, a new pod can reach the nodes only several
+     seconds after it starts. */}}
 {{- define "banyan.jobCtlEnv" -}}
 {{ include "banyan.ctlEnv" . }}
 - name: BANYAN_CONNECT_SECONDS
   value: "30"
 {{- end -}}
 
-{{/* Variables by which the object store of backups is found. */}}
+{{/* Environment variables that configure the object store for backups. */}}
 {{- define "banyan.storeEnv" -}}
 {{- with .Values.objectStore.region }}
 - name: AWS_REGION
@@ -126,7 +128,7 @@ topologySpreadConstraints:
 {{- end }}
 {{- end -}}
 
-{{/* A Secret's files. Only the pod's group may read them. */}}
+{{/* A Secret volume, readable only by the pod's group. */}}
 {{- define "banyan.secretVolume" -}}
 - name: {{ .name }}
   secret:
@@ -134,8 +136,9 @@ topologySpreadConstraints:
     defaultMode: 0440
 {{- end -}}
 
-{{/* The spec of a job's pod: root, token, containers (a list of: name, args, env as text), of which all but the last run before it unless
-     `together` is set, restart (what becomes of a container that fails; Never). They have the certificates of a node unless `token` is set. */}}
+{{/* A job's pod spec. Arguments: root, token, containers (a list of name, args, and env as text), together, restart (the restart
+     policy; Never by default). Unless `together` is set, all containers but the last are init containers. Unless `token` is set,
+     the containers mount the node certificates. */}}
 {{- define "banyan.jobPodSpec" -}}
 {{- $root := .root -}}
 {{- $jobs := .root.Values.jobs -}}

@@ -1,15 +1,17 @@
-{{/* What older programs do not know. `image.tag` may name a release before the chart's own, which would end at a setting or an option that it
-     has never heard of: files/since.yaml has the release that began each. */}}
+{{/* Compatibility with older binaries. `image.tag` may name a release older than the chart, which would exit on an unknown
+     setting or option. files/since.yaml lists the release that introduced each. */}}
 
-{{/* The release of a program: root, program (node or edge). A tag that names no release counts as the chart's own. */}}
+{{/* The release of a binary. Arguments: root, program (node or edge). A tag that is not a version counts as the chart's own
+     release. */}}
 {{- define "banyan.programRelease" -}}
 {{- $tag := .root.Values.image.tag -}}
 {{- if eq .program "edge" }}{{ $tag = default $tag .root.Values.edge.image.tag }}{{ end -}}
 {{- default .root.Chart.AppVersion (regexFind "^v?[0-9]+\\.[0-9]+(\\.[0-9]+)?" $tag) | trimPrefix "v" -}}
 {{- end -}}
 
-{{/* Takes out of a program's settings what its release does not know: root, program, settings. Returns the names. Among them are values that it
-     does not know, as `name=value`. They stay, for without them the program would take its default: checks.yaml refuses them. */}}
+{{/* Removes the settings that the binary's release does not support, and returns their names. Arguments: root, program, settings.
+     The result also lists unsupported values, as `name=value`. These are not removed, because the binary would fall back to its
+     default; checks.yaml rejects them. */}}
 {{- define "banyan.leaveOut" -}}
 {{- $release := include "banyan.programRelease" . -}}
 {{- $names := list -}}
@@ -21,7 +23,7 @@
 {{- $table := $.settings -}}
 {{- range initial $path -}}
 {{- if kindIs "slice" (get $table .) -}}
-{{- /* Tables that stand more than once came with all their keys. */ -}}
+{{- /* An array of tables was introduced together with all its keys. */ -}}
 {{- $key = . -}}
 {{- $name = initial $path | join "." -}}
 {{- else -}}
@@ -37,7 +39,7 @@
 {{- toJson $names -}}
 {{- end -}}
 
-{{/* Whether the nodes' image, which jobs run, too, knows an option: root, option. */}}
+{{/* Whether the node image, which jobs also run, supports an option. Arguments: root, option. */}}
 {{- define "banyan.hasOption" -}}
 {{- $since := index (.root.Files.Get "files/since.yaml" | fromYaml).options .option -}}
 {{- if semverCompare (printf ">=%s" $since) (include "banyan.programRelease" (dict "root" .root "program" "node")) }}yes{{ end -}}

@@ -1,5 +1,5 @@
-{{/* A map as TOML: table (path of the table, empty at first), settings. Helm's own toToml writes whole numbers as fractions, which the
-     programs refuse. Strings of JSON are strings of TOML. */}}
+{{/* Renders a map as TOML. Arguments: table (the table path, initially empty), settings. Helm's toToml writes integers as floats,
+     which the binaries reject. JSON strings are valid TOML strings. */}}
 {{- define "banyan.toml" -}}
 {{- $path := .table -}}
 {{- range $key, $value := .settings }}

@@ -1,6 +1,7 @@
-{{/* The StatefulSets of the nodes: one, or one for each failure zone. An upgrade replaces the nodes of one zone at a time. */}}
+{{/* The node StatefulSets: either a single one, or one per failure zone. An upgrade replaces the nodes in one zone at a time. */}}
 
-{{/* Each with name, zone and replicas, as JSON. The first zones get the rest of the division. */}}
+{{/* The desired StatefulSets as JSON, each with name, zone and replicas. If the nodes do not divide evenly, the first zones get
+     the remainder. */}}
 {{- define "banyan.nodeSets" -}}
 {{- $name := printf "%s-node" (include "banyan.name" .) -}}
 {{- $replicas := int .Values.node.replicas -}}
@@ -13,8 +14,8 @@
 {{- default (list (dict "name" $name "zone" "" "replicas" $replicas)) $sets | toJson -}}
 {{- end -}}
 
-{{/* Those that there are now, by name, as JSON: replicas, ready, checksum (of what their pods should be), and settled: all of them are it, and
-     ready. Empty if there are none, or Helm cannot look. */}}
+{{/* The installed StatefulSets by name, as JSON: replicas, ready, checksum (of the pod template) and settled (all pods are
+     updated and ready). Empty if there are none or Helm has no cluster access. */}}
 {{- define "banyan.nodeSetsNow" -}}
 {{- $now := dict -}}
 {{- range include "banyan.nodeSetObjects" . | fromJsonArray -}}
@@ -49,12 +50,12 @@
 {{- toJson $found -}}
 {{- end -}}
 
-{{/* Zones whose nodes are not as these values want them: open, whose nodes are replaced now, and waiting. As JSON.
+{{/* The zones with outdated nodes, as JSON: open (replaced by this upgrade) and waiting.
 
-     Kubernetes replaces the pods of several StatefulSets at the same time, and a pod that was told to stop cannot be kept. So all but one have a
-     partition that keeps their pods as they are. The next upgrade finds the first zone done, and opens the second one.
+     Kubernetes rolls out several StatefulSets concurrently, and a pod's termination cannot be canceled. All StatefulSets but one
+     therefore get a partition that holds back their pods. The next upgrade finds the first zone complete and opens the second.
 
-     A zone in which a node is not ready goes first: with one of another zone, a shard would lose its majority. */}}
+     A zone with an unready node goes first: replacing a node in another zone would cost a shard its quorum. */}}
 {{- define "banyan.zonesToUpgrade" -}}
 {{- $now := include "banyan.nodeSetsNow" . | fromJson -}}
 {{- $ready := 0 -}}
@@ -77,7 +78,7 @@
 {{- if .Values.node.upgradeZone -}}
 {{- $open = list .Values.node.upgradeZone -}}
 {{- else if and $old (eq (int $ready) 0) -}}
-{{- /* Nobody is served, and no zone can get ready without the others. */ -}}
+{{- /* The cluster is already unavailable, and no zone can become ready without the others. */ -}}
 {{- $open = $old -}}
 {{- else if $old -}}
 {{- $open = list (concat $broken $old | first) -}}
@@ -89,8 +90,8 @@
 {{- dict "open" $open "waiting" $waiting | toJson -}}
 {{- end -}}
 
-{{/* How the pods of a zone's StatefulSet are replaced: root, isOpen. No shard has two replicas in a zone if there are enough zones, so that many of
-     its nodes may be away at once; Kubernetes before 1.35 replaces one after the other all the same. */}}
+{{/* The update strategy for a zone's StatefulSet. Arguments: root, isOpen. With enough zones, no shard has two replicas in one
+     zone, so many of the zone's nodes can be down concurrently. Kubernetes before 1.35 still replaces them one at a time. */}}
 {{- define "banyan.zoneStrategy" -}}
 {{- $node := .root.Values.node -}}
 {{- $strategy := deepCopy $node.updateStrategy -}}

@@ -3,7 +3,7 @@
 {{- $issuer := .Values.tls.issuer }}
 {{- if not $issuer }}
 {{- $issuer = dict "name" (printf "%s-ca" $name) "kind" "Issuer" }}
-# A CA of the release's own: who has a certificate of it belongs to the cluster.
+# A dedicated CA for this release, because any holder of one of its certificates is trusted as part of the cluster.
 apiVersion: cert-manager.io/v1
 kind: Issuer
 metadata:
@@ -40,7 +40,7 @@ spec:
 {{- end }}
 {{- if and $edge.enabled $edge.https.enabled (not $edge.https.secret) }}
 {{- $names := include "banyan.httpsNames" . | fromJsonArray }}
-{{- /* A public CA signs no name of this cluster. */}}
+{{- /* A public CA does not sign cluster-internal names. */}}
 {{- if $edge.https.issuer }}{{ $names = .Values.scl.hosts }}{{ end }}
 {{- $_ := set $certificates "https" (dict "names" $names "issuer" (default $issuer $edge.https.issuer)) }}
 {{- end }}
@@ -52,7 +52,7 @@ metadata:
   {{- include "banyan.metadata" (dict "root" $ "component" "ca" "name" $suffix) | nindent 2 }}
 spec:
   secretName: {{ $name }}-{{ $suffix }}
-  {{- /* As those of other sources have it: who deletes everything of the release finds them by it. */}}
+  {{- /* Same labels as Secrets from the other sources, so that deleting the release's objects by label includes these. */}}
   secretTemplate:
     labels:
       {{- include "banyan.selector" (dict "root" $ "component" "ca") | nindent 6 }}

@@ -24,7 +24,7 @@ spec:
   egress:
     - ports: [{port: 7000}]
       to: {{ toJson (list $mine) }}
-    # Names.
+    # DNS.
     - ports: [{port: 53, protocol: UDP}, {port: 53, protocol: TCP}]
     {{- if $.Values.restore.place }}
     # The object store that the backup is read from.
@@ -51,18 +51,18 @@ spec:
         - {port: {{ .containerPort }}, protocol: {{ .protocol }}}
         {{- end }}
       {{- with .edgeFrom }}
-      {{- /* `helm test` goes by way of an edge. */}}
+      {{- /* `helm test` connects through an edge. */}}
       from: {{ toJson (append . $mine) }}
       {{- end }}
     - ports: [{port: 9091}]
       {{- with .metricsFrom }}
       from: {{ toJson . }}
       {{- end }}
-  # Notifications go where subscribers say; `edge.config.egress.reach` bounds that.
+  # Subscribers choose where notifications go; `edge.config.egress.reach` restricts the destinations.
   egress: [{}]
 {{- end }}
 ---
-# Jobs ask nodes, the API server or an object store. Nobody asks them.
+# Jobs connect to nodes, the API server or an object store, and accept no connections.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

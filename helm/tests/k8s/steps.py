@@ -40,7 +40,7 @@ def refusal(cluster):
     try:
         cluster.install("upgrade", "--set=log.filter=warn")
     except RuntimeError as refused:
-        assert "members that do not answer: banyan-node-1." in str(refused), refused
+        assert "unresponsive members: banyan-node-1." in str(refused), refused
         print(f"         refused after {time.monotonic() - began:.0f} s")
     else:
         raise AssertionError("the upgrade was not refused")

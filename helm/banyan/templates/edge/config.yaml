@@ -1,4 +1,4 @@
-{{/* The settings of an edge, as JSON. Credentials are not among them: they are in a Secret. */}}
+{{/* The edge settings, as JSON. Credentials are stored separately, in a Secret. */}}
 {{- define "banyan.edgeSettings" -}}
 {{- $edge := .Values.edge -}}
 {{- $nodes := default (list (printf "%s:7000" (include "banyan.peers" .))) $edge.nodes -}}
@@ -8,7 +8,7 @@
 {{- $_ := set $settings.egress "trusted" "/etc/banyan/roots/ca-certificates.crt" -}}
 {{- end -}}
 {{- if or $edge.ingress.enabled $edge.httpRoute.enabled -}}
-{{- /* Everybody comes from the proxy's address. */ -}}
+{{- /* All clients share the proxy's source address, so disable the per-source limits. */ -}}
 {{- $_ := set $settings "limits" (dict "source_connections_max" 0 "source_half_open_max" 0 "handshakes_per_second" 0) -}}
 {{- end -}}
 {{- with include "banyan.edgePublicUri" . -}}
@@ -65,7 +65,7 @@
 {{- $_ := set $settings "mqtt" $mqtt -}}
 {{- end -}}
 {{- if dig "coap" "enabled" false $edge -}}
-{{- /* kube-proxy leaves a flow of UDP with its pod until that is not ready. */ -}}
+{{- /* kube-proxy keeps routing a UDP flow to the same pod until that pod is not ready. */ -}}
 {{- $seconds := include "banyan.edgeSeconds" . | fromJson -}}
 {{- $probe := default dict $edge.readinessProbe -}}
 {{- $untilUnready := mul (dig "periodSeconds" 10 $probe) (dig "failureThreshold" 3 $probe) -}}

@@ -91,7 +91,7 @@ spec:
         {{- end }}
 {{- end }}
 
-{{/* Volumes of an edge; each is mounted below /etc/banyan under its name. */}}
+{{/* The edge's volumes. Each is mounted at /etc/banyan/<name>. */}}
 {{- define "banyan.edgeVolumes" -}}
 {{- $edge := .Values.edge -}}
 - name: config
@@ -120,12 +120,12 @@ spec:
 {{- end }}
 {{- end -}}
 
-{{/* What an edge's coming and going takes, in seconds: minReady, preStop, grace, and drain, which is part of grace. What the values say goes
-     first. */}}
+{{/* Edge startup and shutdown times in seconds: minReady, preStop, grace, and drain (part of grace). Explicit values take
+     precedence. */}}
 {{- define "banyan.edgeSeconds" -}}
 {{- $edge := .Values.edge -}}
-{{- /* Such a load balancer sends to a machine until its checks there have failed. With the policy Cluster, or none before the edges, endpoints
-       are taken out at once. */ -}}
+{{- /* With the Local traffic policy, a load balancer sends to a machine until its health checks there fail. With the Cluster
+       policy, or without a load balancer, endpoints are removed immediately. */ -}}
 {{- $isFound := false -}}
 {{- range include "banyan.edgeServices" . | fromJsonArray -}}
 {{- $policy := default "Local" .service.spec.externalTrafficPolicy -}}
@@ -138,7 +138,7 @@ spec:
 {{- if not (kindIs "invalid" $edge.preStopSeconds) -}}
 {{- $preStop = $edge.preStopSeconds -}}
 {{- else if $edge.terminationGracePeriodSeconds -}}
-{{- /* As much as a given time leaves room for. */ -}}
+{{- /* Use as much time as the configured grace period allows. */ -}}
 {{- $preStop = max 5 (min $preStop (sub $edge.terminationGracePeriodSeconds (add $drain 5))) -}}
 {{- end -}}
 {{- $grace := default (add $preStop $drain 15) $edge.terminationGracePeriodSeconds -}}

@@ -1,7 +1,7 @@
-{{/* The number of edges that the Deployment asks for; empty: whatever it is. With autoscaling it is the present number, for Kubernetes goes
-     back to 1 when Helm takes the field away. Once the autoscaler has changed the number, the field is its own: Helm 4, which applies on the
-     server, would be refused another number, and takes nothing away that belongs to others. Where Helm cannot look, others apply the objects again
-     and again, and would undo what the autoscaler does. */}}
+{{/* The Deployment's replica count; empty omits the field. With autoscaling, this is the current count, because Kubernetes resets
+     it to 1 when Helm removes the field. Once the autoscaler has changed the count, it owns the field: Helm 4's server-side apply
+     would conflict on a different count, and does not remove fields that others own. If Helm has no cluster access, another tool
+     reapplies the objects repeatedly, and a fixed count would undo the autoscaler's changes. */}}
 {{- define "banyan.edgeReplicas" -}}
 {{- if not .Values.edge.autoscaling.enabled -}}
 {{- .Values.edge.replicas -}}

@@ -1,4 +1,4 @@
-{{/* Ports for devices and applications, as a list: name, port, containerPort, protocol, appProtocol. */}}
+{{/* The ports for devices and applications, as a list of name, port, containerPort, protocol and appProtocol. */}}
 {{- define "banyan.edgePorts" -}}
 {{- $edge := .Values.edge -}}
 {{- $ports := list -}}
@@ -25,8 +25,8 @@
 {{- toJson $ports -}}
 {{- end -}}
 
-{{/* Whether the Service of managed devices has their UDP port, too. If the values do not say it, one that has both keeps them: devices know its
-     address. */}}
+{{/* Whether the Service for managed devices also carries their UDP port. If the values do not specify this, an installed Service
+     with both ports keeps them, because devices know its address. */}}
 {{- define "banyan.hasMixedService" -}}
 {{- $isMixed := dig "devices" "mixedService" "" .Values.edge -}}
 {{- if kindIs "bool" $isMixed -}}
@@ -37,7 +37,7 @@
 {{- end -}}
 {{- end -}}
 
-{{/* The Services of the edges, as a list: name, service (its values), ports. */}}
+{{/* The edge Services, as a list of name, service (its values) and ports. */}}
 {{- define "banyan.edgeServices" -}}
 {{- $edge := .Values.edge -}}
 {{- $services := list -}}
@@ -87,7 +87,7 @@
 {{- toJson $services -}}
 {{- end -}}
 
-{{/* The ports of all these Services, each once. */}}
+{{/* The ports of all edge Services, deduplicated. */}}
 {{- define "banyan.edgeContainerPorts" -}}
 {{- $ports := list -}}
 {{- range include "banyan.edgeServices" . | fromJsonArray }}{{ $ports = concat $ports .ports }}{{ end -}}

@@ -15,8 +15,8 @@ spec:
           {{- include "banyan.podMetadata" (dict "root" . "component" "backup" "values" .Values.jobs) | nindent 10 }}
         spec:
           serviceAccountName: {{ include "banyan.nodeServiceAccount" . }}
-          {{- /* A folder that holds a backup is refused, were it only its verification that failed. So a new pod needs another one. In the same
-                 folder the pod stays, and only the container that failed starts again. */}}
+          {{- /* A backup fails if its directory already contains one, even if only the verification failed, so a new pod needs a
+                 new directory. If the directory is named after the job, the pod is kept and only the failed container restarts. */}}
           {{- $isJob := eq (dig "folder" "pod" .Values.backup) "job" }}
           {{- $variable := ternary "JOB_NAME" "POD_NAME" $isJob }}
           {{- $field := ternary "metadata.labels['batch.kubernetes.io/job-name']" "metadata.name" $isJob }}

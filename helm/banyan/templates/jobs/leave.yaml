@@ -1,4 +1,4 @@
-{{/* The nodes of which there are too many now, as JSON: set, the name of their StatefulSet, and ordinal, the first one that has to go. */}}
+{{/* The surplus nodes, as a JSON list of set (the StatefulSet name) and ordinal (the first node to remove). */}}
 {{- define "banyan.leaving" -}}
 {{- $wanted := dict -}}
 {{- range include "banyan.nodeSets" . | fromJsonArray }}{{ $_ := set $wanted .name .replicas }}{{ end -}}
@@ -14,9 +14,10 @@
 
 {{- if .Values.node.enabled }}
 {{- $leaving := include "banyan.leaving" . | fromJsonArray }}
-# Has members leave that are too many. Helm takes no pod away before this has succeeded: before the others have what the last ones had. When a
-# pod is told to stop it is too late: it cannot refuse, the time that it gets is bounded, and nothing tells it whether it will be back.
-# An upgrade has the job only if it makes nodes fewer. What a rollback finds is not known when this is rendered, so it always asks.
+# Removes surplus members from the cluster. Helm deletes no pod until this job has moved their replicas to the remaining nodes.
+# Doing this at pod termination would be too late: the pod cannot decline, its grace period is limited, and it cannot know whether
+# it will return. An upgrade runs the job only if it removes nodes. The state at a rollback is unknown at render time, so a
+# rollback always runs it.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -31,12 +32,12 @@ spec:
       {{- include "banyan.podMetadata" (dict "root" . "component" "leave" "values" .Values.jobs) | nindent 6 }}
     spec:
       serviceAccountName: {{ include "banyan.nodeServiceAccount" . }}
-      {{- /* Any node can say who is a member, ready or not. */}}
+      {{- /* Any node can list the members, even if it is not ready. */}}
       {{- $env := include "banyan.jobCtlEnv" (dict "root" . "node" (printf "%s:7000" (include "banyan.peers" .))) }}
       {{- range include "banyan.nodeSets" . | fromJsonArray }}
       {{- $leaving = append $leaving (dict "set" .name "ordinal" .replicas) }}
       {{- end }}
-      {{- /* All at once: none gets replicas of another one that has to go, too. */}}
+      {{- /* Leave concurrently, so that no departing node receives replicas from another. */}}
       {{- $containers := list }}
       {{- range uniq $leaving }}
       {{- $first := include "banyan.member" (dict "root" $ "set" .set "ordinal" .ordinal) }}

@@ -1,4 +1,4 @@
-{{/* Arguments that name the Secrets which are made once and kept; empty if all are yours or cert-manager's. */}}
+{{/* Arguments that name the Secrets to generate once and keep. Empty if the user or cert-manager provides all of them. */}}
 {{- define "banyan.generatedSecrets" -}}
 {{- $arguments := list -}}
 {{- if eq .Values.tls.source "generated" -}}
@@ -24,12 +24,12 @@
 {{- range $arguments }}
 {{- $name := splitList "=" . | last }}
 {{- $names = append $names $name }}
-{{- /* Where Helm cannot look, the job does: it leaves alone what is there. */}}
+{{- /* If Helm has no cluster access, the job does the check: it leaves existing Secrets unchanged. */}}
 {{- if not (lookup "v1" "Secret" $namespace $name) }}{{ $missing = append $missing $name }}{{ end }}
 {{- end }}
 {{- if $missing }}
 {{- $metadata := include "banyan.metadata" (dict "root" . "component" "secrets" "name" "secrets") }}
-# Makes the Secrets that are not there yet, before anything needs them. They outlive the release, as the data does.
+# Creates the missing Secrets before anything needs them. Like the data, they outlive the release.
 apiVersion: v1
 kind: ServiceAccount
 metadata:

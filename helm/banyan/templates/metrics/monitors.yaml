@@ -5,7 +5,7 @@
 {{- if index $.Values $component "enabled" }}
 {{- if and (eq $kind "ServiceMonitor") (eq $component "edge") }}
 ---
-# Its port is for Prometheus, not for devices.
+# Exposes the metrics port to Prometheus only, separately from the Service for devices.
 apiVersion: v1
 kind: Service
 metadata:
@@ -30,7 +30,7 @@ spec:
     - port: {{ ternary "metrics" "admin" (eq $kind "ServiceMonitor") }}
       interval: {{ $.Values.metrics.interval }}
       relabelings:
-        # A name that alerts and dashboards can show, and that a node keeps when its pod is replaced.
+        # Use the pod name: alerts and dashboards can display it, and a node keeps it when its pod is replaced.
         - {sourceLabels: [__meta_kubernetes_pod_name], targetLabel: instance}
         {{- with $.Values.metrics.relabelings }}
         {{- toYaml . | nindent 8 }}

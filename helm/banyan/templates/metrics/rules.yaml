@@ -6,7 +6,7 @@ metadata:
 spec:
   {{- $alerts := .Files.Get "files/alerts.yaml" }}
   {{- with .Values.metrics.docsUrl }}
-  {{- /* Without an address there is no link, only the page's name. */}}
+  {{- /* Without docsUrl, alerts name the runbook page but do not link to it. */}}
   {{- $page := ternary . (printf "%s/runbooks.md" (trimSuffix "/" .)) (regexMatch "\\.(html|md)$" .) }}
   {{- $alerts = $alerts | replace "runbook: docs/runbooks.md" (printf "runbook_url: %s" $page) }}
   {{- end }}

@@ -1,9 +1,10 @@
-{{/* The settings of a node, as JSON. The first three nodes found the cluster if none of them has one; everybody else joins it. */}}
+{{/* The node settings, as JSON. The first three nodes initialize the cluster unless one of them already belongs to one; all other
+     nodes join it. */}}
 {{- define "banyan.nodeSettings" -}}
 {{- $sets := include "banyan.nodeSets" . | fromJsonArray -}}
 {{- $founders := list -}}
 {{- range until (min 3 .Values.node.replicas | int) -}}
-{{- /* One of each zone, as far as there are zones. */ -}}
+{{- /* Pick one initial member from each zone, if there are enough zones. */ -}}
 {{- $set := index $sets (mod . (len $sets)) -}}
 {{- $founders = append $founders (include "banyan.member" (dict "root" $ "set" $set.name "ordinal" (div . (len $sets)))) -}}
 {{- end -}}
@@ -15,7 +16,7 @@
     "join" (list (printf "%s:7000" (include "banyan.peers" .)))
     "replication_factor" .Values.node.replicationFactor -}}
 {{- if .Values.restore.place -}}
-{{- /* The rest is the backup's. */ -}}
+{{- /* The other cluster settings come from the backup. */ -}}
 {{- $_ := set $settings "restore" .Values.restore.place -}}
 {{- else -}}
 {{- $_ := set $settings "shards" .Values.node.shards -}}
@@ -53,8 +54,9 @@
 {{- include "banyan.toml" (dict "table" "" "settings" $settings) | trim -}}
 {{- end -}}
 
-{{/* What a node takes to stop, in seconds: needed, and wait, which is part of it: a rollout goes on while a machine is away, so a node that its
-     shards still need waits for the next one. It waits as long as the time that pods get leaves room for; what the values say goes first. */}}
+{{/* Node shutdown times in seconds: needed, and wait (part of needed). A rollout continues while a machine is down, so a node
+     that its shards still need for a quorum waits for another node to return. It waits as long as the grace period allows;
+     explicit values take precedence. */}}
 {{- define "banyan.nodeSeconds" -}}
 {{- $node := .Values.node -}}
 {{- $needed := add (div (default 4000 $node.config.step_down_timeout_ms) 1000) 20 -}}

@@ -5,9 +5,10 @@ kind: PodDisruptionBudget
 metadata:
   {{- include "banyan.metadata" (dict "root" $ "component" "node" "name" "node") | nindent 2 }}
 spec:
-  {{- /* What a shard can lose and keep its majority. Never 0: that would hold up the drain of a machine for ever. */}}
+  {{- /* The number of replicas that a shard can lose without losing its quorum. Never 0, which would block draining a machine
+         forever. */}}
   {{- $lost := div (sub (min .replicas .replicationFactor) 1) 2 }}
-  {{- /* Two could be in two zones, while an upgrade replaces nodes of a third one. */}}
+  {{- /* Two evictions could hit two zones while an upgrade replaces nodes in a third. */}}
   {{- if .zones }}{{ $lost = 1 }}{{ end }}
   maxUnavailable: {{ default (max 1 $lost) .podDisruptionBudget.maxUnavailable }}
   {{- with .podDisruptionBudget.unhealthyPodEvictionPolicy }}

@@ -1,5 +1,5 @@
 {{- if .Values.node.enabled }}
-# Gives each node's pod a name of its own. Nodes have to find each other before they are ready.
+# Gives each node pod its own DNS name. Nodes must find each other before they are ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -13,7 +13,7 @@ spec:
     - {name: rpc, port: 7000, targetPort: rpc}
     - {name: metrics, port: 9090, targetPort: admin}
 ---
-# Any node that is ready, for jobs and operators.
+# Routes to any ready node, for jobs and operators.
 apiVersion: v1
 kind: Service
 metadata:

@@ -1,11 +1,12 @@
-{{/* The pods of a StatefulSet: root, zone. */}}
+{{/* A StatefulSet's pod template. Arguments: root, zone. */}}
 {{- define "banyan.nodePods" }}
 {{- $zone := .zone }}
 {{- $context := dict "root" .root "component" "node" "values" .root.Values.node "zone" $zone }}
 {{- with .root }}
 {{- $node := .Values.node }}
     metadata:
-      {{- /* Founders count before there is a cluster only: another number of nodes restarts nobody. */}}
+      {{- /* `founders` matters only before the cluster is initialized. Exclude it, so that changing the node count restarts no
+             pod. */}}
       {{- $config := regexReplaceAll "(?m)^founders = .*$" (include "banyan.nodeToml" .) "" | sha256sum }}
       {{- include "banyan.podMetadata" (merge (dict "annotations" (dict "checksum/config" $config)) $context) | nindent 6 }}
     spec:
@@ -119,7 +120,7 @@ metadata:
 spec:
   serviceName: {{ include "banyan.name" $ }}-peers
   replicas: {{ $set.replicas }}
-  # Founders wait for each other.
+  # The initial members wait for each other.
   podManagementPolicy: Parallel
   minReadySeconds: {{ $node.minReadySeconds }}
   updateStrategy:

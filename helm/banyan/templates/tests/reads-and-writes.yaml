@@ -1,9 +1,9 @@
-{{- /* A client without a certificate could not ask. */}}
+{{- /* Skip the test if the edge requires a client certificate, which the test does not have. */}}
 {{- if and .Values.node.enabled .Values.edge.enabled (or .Values.edge.http.enabled (and .Values.edge.https.enabled (not .Values.edge.https.clientCaSecret))) }}
 {{- $scheme := ternary "http" "https" .Values.edge.http.enabled }}
 {{- $port := ternary .Values.edge.service.httpPort .Values.edge.service.httpsPort .Values.edge.http.enabled | int }}
 {{- $url := printf "%s://%s-edge.%s.svc.%s:%d" $scheme (include "banyan.name" .) (include "banyan.namespace" .) .Values.clusterDomain $port }}
-# Registers an application by way of an edge, writes, reads what it wrote, and takes everything away again.
+# Registers an application through an edge, writes a value, reads it back, and cleans up.
 apiVersion: v1
 kind: Pod
 metadata:
