@@ -1,14 +1,15 @@
-# The images of Banyan: `node` has banyan (node, gateway and ctl), `edge` has banyan-edge.
+# Banyan's images: `node` contains banyan (node, gateway and ctl), and `edge` contains banyan-edge.
 #
 #     docker build -f deploy/Dockerfile --target node -t banyan:0.4.0 .
 #     docker build -f deploy/Dockerfile --target edge -t banyan-edge:0.4.0 .
 #
-# `--platform linux/arm64` makes them for that machine. No line names a frontend (`syntax=`): what every engine has will do.
+# `--platform linux/arm64` builds them for that architecture. There is no `syntax=` line, because every engine's built-in frontend
+# is sufficient.
 
 ARG RUST=1.95.0
 ARG DEBIAN=trixie
 
-# Compilers run on the machine that builds, whatever it builds for: emulated they would take hours.
+# Always compile on the build platform: under emulation, the compilers would take hours.
 FROM --platform=$BUILDPLATFORM rust:${RUST}-slim-${DEBIAN} AS build-amd64
 ENV CARGO_BUILD_TARGET=x86_64-unknown-linux-gnu GCC=gcc-x86-64-linux-gnu
 FROM --platform=$BUILDPLATFORM rust:${RUST}-slim-${DEBIAN} AS build-arm64
@@ -20,7 +21,7 @@ ARG TARGETARCH
 ENV CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_LINKER=x86_64-linux-gnu-gcc \
     CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER=aarch64-linux-gnu-gcc \
     CARGO_PROFILE_DIST_STRIP=debuginfo
-# OpenSSL is the system's (decision 22).
+# Link the system's OpenSSL (decision 22).
 RUN if [ "$TARGETARCH" != "$BUILDARCH" ]; then cross="$GCC libc6-dev-$TARGETARCH-cross"; dpkg --add-architecture "$TARGETARCH"; fi \
     && apt-get update \
     && apt-get install -y --no-install-recommends "libssl-dev:$TARGETARCH" bolt-22 python3 $cross \
@@ -28,14 +29,14 @@ RUN if [ "$TARGETARCH" != "$BUILDARCH" ]; then cross="$GCC libc6-dev-$TARGETARCH
     && rustup target add "$CARGO_BUILD_TARGET"
 WORKDIR /banyan
 COPY . .
-# What was compiled before is kept beside the layers, so a change compiles what it touches.
+# Cache mounts keep build artifacts outside the layers, so rebuilds are incremental.
 RUN --mount=type=cache,target=/usr/local/cargo/registry,sharing=locked \
     --mount=type=cache,target=/banyan/target,sharing=locked \
     deploy/compile /programs \
     && deploy/inventory banyan /programs \
     && deploy/inventory banyan-edge /programs
 
-# What the programs need of a system, from the machine that they are for.
+# Collect the system files that the binaries need, from the target platform.
 FROM debian:${DEBIAN}-slim AS system
 RUN apt-get update \
     && apt-get install -y --no-install-recommends ca-certificates \
@@ -47,7 +48,7 @@ RUN assemble /programs/banyan /node && assemble /programs/banyan-edge /edge
 FROM scratch AS node
 ARG VERSION=0.4.0
 LABEL org.opencontainers.image.title="banyan" \
-      org.opencontainers.image.description="Node, gateway and ctl of Banyan, a replicated ETSI M2M Service Capability Layer" \
+      org.opencontainers.image.description="Node, gateway and CLI for Banyan, a replicated ETSI M2M Service Capability Layer" \
       org.opencontainers.image.version="$VERSION" \
       org.opencontainers.image.licenses="Apache-2.0"
 COPY --from=system /node /
@@ -58,7 +59,7 @@ ENTRYPOINT ["/usr/bin/banyan"]
 FROM scratch AS edge
 ARG VERSION=0.4.0
 LABEL org.opencontainers.image.title="banyan-edge" \
-      org.opencontainers.image.description="Edge of Banyan, a replicated ETSI M2M Service Capability Layer" \
+      org.opencontainers.image.description="Edge server for Banyan, a replicated ETSI M2M Service Capability Layer" \
       org.opencontainers.image.version="$VERSION" \
       org.opencontainers.image.licenses="Apache-2.0"
 COPY --from=system /edge /

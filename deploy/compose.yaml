@@ -1,14 +1,14 @@
-# A cluster to try on one machine: three nodes, two edges, a gateway, Prometheus and Grafana. The first time it builds the images.
+# A trial cluster on one machine: three nodes, two edges, a gateway, Prometheus and Grafana. The first run builds the images.
 #
 #     docker compose -f deploy/compose.yaml up --wait
 #
-#   http://127.0.0.1:8080/m2m     the SCL, by one edge; at 8081 by the other one
+#   http://127.0.0.1:8080/m2m     the SCL, through the first edge; the second edge is on port 8081
 #   http://127.0.0.1:8082/m2m     the gateway
-#   http://127.0.0.1:9091/console the console: banyan, and the password in compose/people.toml
+#   http://127.0.0.1:9091/console the console: user banyan, with the password in compose/people.toml
 #   http://127.0.0.1:9090         Prometheus
 #   http://127.0.0.1:3000         Grafana
 #
-# Everybody is believed to be whoever they say, and the keys are in the repository: nothing of this is for service.
+# Clients are not authenticated, and the keys are in the repository. Do not use this setup in production.
 
 name: banyan
 
@@ -57,7 +57,7 @@ services:
     command: [node, --config=/etc/banyan/node.toml, --advertise=node-2:7000]
     volumes: ["node-2:/var/lib/banyan"]
 
-  # Within this network both answer at nscl.example.com.
+  # Inside this network, nscl.example.com resolves to both edges.
   edge-0:
     <<: *edge
     build: {context: .., dockerfile: deploy/Dockerfile, target: edge}
@@ -68,7 +68,7 @@ services:
     ports: ["127.0.0.1:8081:8080"]
     networks: {default: {aliases: [nscl.example.com]}}
 
-  # Gives the gateway's root key to the cluster, and ends. Again is no harm.
+  # Imports the gateway's root key into the cluster and exits. The import is idempotent.
   gateway-key:
     <<: *container
     image: banyan:0.4.0
@@ -87,7 +87,7 @@ services:
       - {source: key, target: /etc/banyan/gateway.kmr}
     volumes: ["gateway:/var/lib/banyan"]
     ports: ["127.0.0.1:8082:8080"]
-    # Plain HTTP is served at one address only, and this one is in gateway.toml.
+    # The gateway serves plain HTTP only on a specific address, which gateway.toml sets to this one.
     networks: {default: {ipv4_address: 172.30.77.10}}
     depends_on: {gateway-key: {condition: service_completed_successfully}}
     healthcheck:

@@ -1,4 +1,5 @@
-# What cannot be had without a registry of images: Prometheus is Debian's, in an image of ours that has the libraries; Grafana is left out.
+# Overrides for running without an image registry: Debian's Prometheus runs in a Banyan image, which has its libraries, and
+# Grafana is disabled.
 services:
   prometheus:
     image: banyan:0.4.0

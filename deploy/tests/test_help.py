@@ -1,4 +1,4 @@
-"""Scripts say what they do when they are asked, and do nothing then."""
+"""With --help, scripts print their usage and have no side effects."""
 
 import subprocess
 
@@ -36,8 +36,12 @@ def test_help_touches_nothing(script, option, tmp_path):
     assert not list(tmp_path.iterdir())
 
 
-def test_a_package_needs_a_folder_and_programs(tmp_path):
-    for arguments, programs, expected in (([], "", "which folder?"), (["--all"], "", "which folder?"), (["out"], "none", "there is no banyan in none")):
+def test_packaging_requires_a_directory_and_binaries(tmp_path):
+    for arguments, programs, expected in (
+        ([], "", "missing output directory"),
+        (["--all"], "", "missing output directory"),
+        (["out"], "none", "banyan not found in none"),
+    ):
         ended = subprocess.run(
             [DEPLOY / "package", *arguments], cwd=tmp_path, env={"PATH": "/usr/bin:/bin", "PROGRAMS": programs}, capture_output=True, text=True, check=False
         )

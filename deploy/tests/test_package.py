@@ -1,4 +1,4 @@
-"""What `deploy/package` makes, installed on a Debian that has nothing else."""
+"""Tests the output of `deploy/package`, installed on a minimal Debian system."""
 
 import json
 import os
@@ -28,13 +28,13 @@ def system(folder):
     run("umount", root / "proc")
 
 
-def test_checksums_are_those_of_all_files(package):
+def test_checksums_cover_all_files(package):
     listed = {line.split()[1] for line in (package / "SHA256SUMS").read_text().splitlines()}
     assert listed == {file.name for file in package.iterdir()} - {"SHA256SUMS"}
     run("sha256sum", "--check", "SHA256SUMS", cwd=package)
 
 
-def test_images_start_their_program(package):
+def test_images_start_their_binary(package):
     for program in ("banyan", "banyan-edge"):
         (archive,) = package.glob(f"{program}-{VERSION}-*.oci.tar")
         with tarfile.open(archive) as image:
@@ -49,7 +49,7 @@ def test_images_start_their_program(package):
 
 @pytest.fixture(scope="module")
 def inside(package, system):
-    """Runs a command in the system, in which the package is installed."""
+    """Installs the package, and returns the command prefix that runs a command in that system."""
     (deb,) = package.glob("*.deb")
     run("cp", deb, system / "banyan.deb")
     run("ip", "link", "set", "lo", "up")
@@ -62,7 +62,7 @@ def test_manual_and_settings_are_installed(inside):
     assert "Administer a cluster" in run(*inside, "zcat", "/usr/share/man/man1/banyan-ctl.1.gz")
     pages = [page for page in run(*inside, "ls", "/usr/share/man/man1").split() if page.startswith("banyan")]
     assert pages and not [page for page in pages if "help" in page]
-    # `--help` names this page.
+    # `--help` refers to this page.
     run(*inside, "test", "-s", "/usr/share/doc/banyan/docs/configuration.md")
 
 
@@ -70,14 +70,14 @@ def test_a_new_system_runs_the_demo(inside):
     dev = subprocess.Popen([*inside, "banyan", "dev"], stdout=subprocess.PIPE, text=True)
     try:
         assert any("Banyan is ready" in line for line in dev.stdout)
-        assert "every answer was the expected one" in run(*inside, "banyan", "demo")
+        assert "every response was as expected" in run(*inside, "banyan", "demo")
     finally:
         dev.terminate()
         dev.wait(30)
 
 
 def test_a_new_system_runs_three_nodes_and_an_edge(inside):
-    # The sample settings name machines of their own for these.
+    # The sample settings put each node on a separate host, so override the addresses.
     nodes = [f"127.0.0.1:700{number}" for number in range(3)]
     run(*inside, "banyan", "certs", "/etc/banyan")
     settings = {
@@ -102,9 +102,9 @@ def test_a_new_system_runs_three_nodes_and_an_edge(inside):
             if subprocess.run([*inside, *edge, "--ready"], env=environment, capture_output=True, check=False).returncode == 0:
                 break
             time.sleep(0.2)
-        assert "every answer was the expected one" in run(*inside, "banyan", "demo")
+        assert "every response was as expected" in run(*inside, "banyan", "demo")
         assert "3 of 3" in run(*inside, "banyan", "ctl", "edges", *files)
-        # A program that does not say what its stacks are for gets executable ones.
+        # A binary without a PT_GNU_STACK header gets executable stacks.
         assert not any(" rwxp " in Path(f"/proc/{program.pid}/maps").read_text() for program in running)
     finally:
         for program in running:
@@ -112,6 +112,6 @@ def test_a_new_system_runs_three_nodes_and_an_edge(inside):
         assert [program.wait(60) for program in running] == [0, 0, 0, 0]
 
 
-def test_settings_stay_when_the_package_goes(inside, system):
+def test_removing_the_package_keeps_the_settings(inside, system):
     run(*inside, "dpkg", "--remove", "banyan")
     assert not (system / "usr/bin/banyan").exists() and (system / "etc/banyan/node.toml").exists()
