@@ -1,5 +1,6 @@
-//! Generates Rust constants from the ETSI tables (tables/*.csv), so that codec, validation, documentation and tests
-//! read the same rows. Entries are the rows of V2.1.1 and those shared with V1; an entry also has its V1 spelling.
+//! Generates Rust constants from the ETSI tables (tables/*.csv), so that the codec, validation, documentation and tests
+//! use the same rows. The constants cover the rows of V2.1.1, including those shared with V1, and record the V1
+//! spelling.
 
 use std::{collections::BTreeMap, env, fmt::Write as _, fs, path::Path};
 
@@ -33,7 +34,7 @@ fn types(code: &mut String) {
          #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]\n#[allow(missing_docs)]\npub enum ResourceType {\n",
     );
     for t in &types {
-        writeln!(code, "    {},", camel(&t["type"])).expect("a string takes all");
+        writeln!(code, "    {},", camel(&t["type"])).expect("writing to a String cannot fail");
     }
     code.push_str(
         "}\n\n/// Every resource type, in the order of types.csv.\npub static TYPES: &[TypeDef] = &[\n",
@@ -62,7 +63,7 @@ fn types(code: &mut String) {
             method["subscribable"] == "yes",
             method["announceable"] != "no",
         )
-        .expect("a string takes all");
+        .expect("writing to a String cannot fail");
         let siblings: Vec<&Row> = attributes.iter().filter(|a| &a["type"] == name).collect();
         let mut own: Vec<&Row> = siblings.iter().filter(|a| a["edition"] != "v1").copied().collect();
         own.sort_by_key(|a| a["position"].parse::<u32>().expect("a position is a number"));
@@ -75,7 +76,7 @@ fn types(code: &mut String) {
                 mode(&a["response"]),
                 field(a, &siblings)
             )
-            .expect("a string takes all");
+            .expect("writing to a String cannot fail");
         }
         code.push_str("], children: &[\n");
         for c in tree.iter().filter(|r| &r["parent"] == name && r["edition"] != "v1") {
@@ -91,7 +92,7 @@ fn types(code: &mut String) {
                 holds.join(", "),
                 c["implicit"] == "yes"
             )
-            .expect("a string takes all");
+            .expect("writing to a String cannot fail");
         }
         code.push_str("] },\n");
     }
@@ -100,7 +101,7 @@ fn types(code: &mut String) {
 
 fn onem2m_types() -> String {
     let attributes = rows("onem2m_attributes");
-    let mut code = "/// Every type of oneM2M that is shown.\npub static TYPES: &[Type] = &[\n".to_owned();
+    let mut code = "/// Every oneM2M type that the server exposes.\npub static TYPES: &[Type] = &[\n".to_owned();
     for t in rows("onem2m_types") {
         let some = |value: String, of: &str| {
             if t[of].is_empty() { "None".to_owned() } else { format!("Some({value})") }
@@ -115,7 +116,7 @@ fn onem2m_types() -> String {
             some(format!("ResourceType::{}", camel(&t["stored"])), "stored"),
             t["parents"].replace(';', ", "),
         )
-        .expect("a string takes all");
+        .expect("writing to a String cannot fail");
         for a in attributes.iter().filter(|a| a["type"] == t["type"]) {
             writeln!(
                 code,
@@ -126,7 +127,7 @@ fn onem2m_types() -> String {
                 mode(&a["update"]),
                 a["stored"],
             )
-            .expect("a string takes all");
+            .expect("writing to a String cannot fail");
         }
         code.push_str("] },\n");
     }
@@ -151,9 +152,9 @@ fn structs(code: &mut String) {
             "StructDef {{ name: {name:?}, root_element: {:?}, fields: &[",
             fields.first().map(|f| f["root_element"].as_str()).unwrap_or_default()
         )
-        .expect("a string takes all");
+        .expect("writing to a String cannot fail");
         for f in fields.iter().filter(|f| f["kind"] != "none") {
-            writeln!(code, "    {},", field(f, &siblings)).expect("a string takes all");
+            writeln!(code, "    {},", field(f, &siblings)).expect("writing to a String cannot fail");
         }
         code.push_str("] },\n");
     }
@@ -170,7 +171,7 @@ fn enums(code: &mut String) {
         let values: Vec<String> =
             values.iter().map(|v| format!("({:?}, {:?})", v["value"], v["value_v1"])).collect();
         writeln!(code, "EnumDef {{ name: {name:?}, values: &[{}] }},", values.join(", "))
-            .expect("a string takes all");
+            .expect("writing to a String cannot fail");
     }
     code.push_str("];\n");
 }
@@ -206,7 +207,7 @@ fn field(row: &Row, siblings: &[&Row]) -> String {
 /// Fields that V2.1.1 renamed: (V2, V1).
 const RENAMED: [(&str, &str); 2] = [("createdAfter", "createdSince"), ("createdBefore", "createdUntil")];
 
-/// Returns the `V1Def` of a field as code: from its own row, or from the sibling that has its old name.
+/// Returns the code for a field's `V1Def`, taken from the field's row or from the sibling row with its V1 name.
 fn v1(row: &Row, siblings: &[&Row]) -> String {
     let old = RENAMED.iter().find(|(new, _)| *new == row["name"]).map(|(_, old)| *old);
     let row = match (row["edition"].as_str(), old) {

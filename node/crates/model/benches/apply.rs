@@ -1,4 +1,5 @@
-//! The cost of creating a contentInstance in the core. It must not depend on the number of instances in the container.
+//! Measures the creation of a contentInstance in the state machine. The cost must not depend on the number of instances
+//! in the container.
 #![allow(clippy::unwrap_used, missing_docs)]
 
 use banyan_model::{
@@ -13,14 +14,14 @@ use banyan_model::{
 use divan::{Bencher, black_box};
 
 const CONTENT: &[u8] = &[b'x'; 256];
-/// Instances in the container.
+/// Numbers of instances in the container.
 const COUNTS: [u64; 3] = [10, 10_000, 1_000_000];
 
 fn content() -> Content {
     Content { content_type: Some("text/plain".into()), bytes: CONTENT.into(), form: ContentForm::Text }
 }
 
-/// A container with `count` instances; with `is_full` that is also its limit.
+/// Returns a container with `count` instances. If `is_full` is set, `count` is also its limit.
 fn filled(container: &Path, count: u64, is_full: bool) -> Memory {
     let mut memory = Memory::default();
     let mut put = |key, record| memory.write(vec![Change::Put { key, record, new: true }]);

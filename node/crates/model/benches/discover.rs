@@ -1,4 +1,5 @@
-//! The cost of a discovery in the core. It may depend on the number of results, but not on the size of the tree.
+//! Measures discovery in the state machine. The cost may depend on the number of results, but not on the size of the
+//! tree.
 #![allow(clippy::unwrap_used, missing_docs)]
 
 use banyan_model::{
@@ -10,14 +11,15 @@ use banyan_model::{
 };
 use divan::{Bencher, black_box};
 
-/// Containers in the shard.
+/// Numbers of containers in the shard.
 const COUNTS: [usize; 2] = [20_000, 200_000];
 
 fn scl() -> Scl {
     Scl { id: "nscl".into(), base: "/m2m".into(), authorities: Vec::new(), founded_at: Timestamp(1) }
 }
 
-/// A shard with `count` containers; spread evenly over them, 100 have the searchString `hundred` and 10 have `ten`.
+/// Returns a shard with `count` containers, of which 100 have the searchString `hundred` and 10 have `ten`, evenly
+/// spread.
 fn shard(count: usize) -> Memory {
     let mut memory = Memory::default();
     for n in 0..count {

@@ -1,4 +1,5 @@
-//! The shard map: the slots that a shard owns, and the nodes of its replicas. Pure data, kept by the directory.
+//! The shard map: the slots that each shard owns and the nodes that hold its replicas. The metadata group stores the
+//! map.
 
 pub use crate::renamed::placement::*;
 
@@ -14,7 +15,7 @@ pub use split_history::SplitHistory;
 use crate::path::Slot;
 use std::{collections::BTreeSet, fmt};
 
-/// The id of a cluster member: random, stored with its data, never reused.
+/// The id of a cluster member. It is random, stored with the member's data, and never reused.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct NodeId(pub u64);
 
@@ -25,40 +26,42 @@ impl From<u64> for NodeId {
 }
 
 impl fmt::Display for NodeId {
-    /// Writes 16 hexadecimal digits, as commands, pages and logs show it.
+    /// Writes 16 hexadecimal digits, the format used by commands, the console and logs.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:016x}", self.0)
     }
 }
 
-/// One shard: slots `first..=last`.
+/// A shard, which owns the slots `first..=last`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[allow(missing_docs)]
 pub struct Shard {
     pub id: ShardId,
     pub first: Slot,
     pub last: Slot,
-    /// The nodes that should have a voting replica; the first one should lead.
+    /// The nodes that should have a voting replica. The first is the preferred leader.
     pub replicas: Vec<NodeId>,
     /// True while the group's membership is being changed to match `replicas`.
     pub moving: bool,
-    /// Nodes that still have a replica but should not; they are listed until the group has removed them.
+    /// Nodes whose replica is being removed. They stay in this list until the Raft group has removed them.
     pub leaving: Vec<NodeId>,
-    /// Nodes that the group has removed and that still have to delete their data; they get no new replica until then.
+    /// Nodes that the Raft group has removed but that have not yet deleted their data. Until then, they cannot get a
+    /// new replica of this shard.
     pub former: Vec<NodeId>,
-    /// Number of changes of `replicas` to other nodes since the foundation.
+    /// Number of times that the set of nodes in `replicas` has changed since the shard was created.
     pub changes: u64,
     /// Log index of the last membership change of the group.
     pub members_at: u64,
-    /// True if an operator chose the leader. This holds as long as that replica stays.
+    /// True if an operator chose the leader. The pin lasts as long as that replica remains the preferred leader.
     pub pinned: bool,
-    /// The shard that had these slots before a split; `None` for a shard of the foundation.
+    /// The shard that owned these slots before a split; `None` for an initial shard.
     pub parent: Option<ShardId>,
-    /// The planned split, if the shard is preparing to give some of its slots to a new one.
+    /// The planned split, if the shard is preparing to transfer some of its slots to a new shard.
     pub split: Option<PlannedSplit>,
 }
 
-/// A planned split: the new shard gets the slots from `at` on. `None`: the leader of the old shard chooses the slot.
+/// A planned split. The new shard gets the slots starting at `at`; if `at` is `None`, the parent's leader chooses the
+/// slot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[allow(missing_docs)]
 pub struct PlannedSplit {
@@ -67,7 +70,7 @@ pub struct PlannedSplit {
 }
 
 impl Shard {
-    /// Creates a shard as it is at the foundation of the cluster.
+    /// Creates an initial shard of a new cluster.
     pub fn founded(id: ShardId, first: Slot, last: Slot, replicas: Vec<NodeId>) -> Shard {
         Shard {
             id,
@@ -85,7 +88,7 @@ impl Shard {
         }
     }
 
-    /// Returns true for a shard that came from a split and has not been seen with a leader yet.
+    /// Returns true if the shard was created by a split and has not yet been seen with a leader.
     pub fn is_unborn(&self) -> bool {
         self.parent.is_some() && self.moving && self.changes == 0
     }
@@ -95,13 +98,13 @@ impl Shard {
         Extent { id: self.id, last: self.last }
     }
 
-    /// Returns true if a node has a replica, even if it is to be removed.
+    /// Returns true if the node has a replica, including one that is being removed.
     pub fn is_on(&self, node: NodeId) -> bool {
         self.replicas.contains(&node) || self.leaving.contains(&node)
     }
 
-    /// Returns the shard with other replicas. Nodes that are no longer among them are listed as leaving; a leaving node
-    /// may be chosen again.
+    /// Returns the shard with a new replica list. Nodes that are not in the new list move to `leaving`; a leaving node
+    /// can be chosen again.
     #[must_use]
     pub fn placed(&self, replicas: Vec<NodeId>) -> Shard {
         let had = self.leaving.iter().chain(&self.replicas).copied();
@@ -113,7 +116,7 @@ impl Shard {
         Shard { replicas, moving, leaving, changes, pinned, ..self.clone() }
     }
 
-    /// Returns the shard with this node as the preferred leader, if it has a replica.
+    /// Returns the shard with `node` as its preferred leader, if the node has a replica.
     #[must_use]
     pub fn led_by(&self, node: NodeId) -> Shard {
         let mut replicas = self.replicas.clone();
@@ -123,8 +126,8 @@ impl Shard {
         self.placed(replicas)
     }
 
-    /// Returns the shard after members were permanently lost, without their replicas. If only replicas that were to be
-    /// removed are left, they stay. If none are left, there is nothing to move.
+    /// Returns the shard without the replicas of permanently lost members. If only leaving replicas remain, they become
+    /// regular replicas again. If no replica remains, the shard is not marked as moving.
     #[must_use]
     pub fn without(&self, lost: &BTreeSet<NodeId>) -> Shard {
         let remaining =
@@ -139,13 +142,13 @@ impl Shard {
             return Shard { former, ..self.clone() };
         }
         let pinned = self.pinned && self.replicas.first() == replicas.first();
-        // A shard that is still to start gets its replicas from the remaining replicas of its parent.
+        // A child shard that has not started yet is created from the surviving replicas of its parent.
         let moving = !replicas.is_empty();
         let changes = self.changes + u64::from(!self.is_unborn());
         Shard { replicas, leaving, former, moving, changes, pinned, ..self.clone() }
     }
 
-    /// Returns the shard after the group's membership has reached `replicas`, at this index of its log.
+    /// Returns the shard after the group's membership has come to match `replicas` at log index `members_at`.
     #[must_use]
     pub fn arrived(&self, members_at: u64) -> Shard {
         let mut former = self.former.clone();
@@ -154,8 +157,8 @@ impl Shard {
     }
 }
 
-/// A shard as the caller of a query over the whole shard knows it. If the shard has fewer slots by now, its answer is
-/// incomplete and must not be used.
+/// A shard's slot range as known to the caller of a whole-shard query. If the shard has lost slots since then, its
+/// response is incomplete and must not be used.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 #[allow(missing_docs)]
 pub struct Extent {
@@ -163,35 +166,35 @@ pub struct Extent {
     pub last: Slot,
 }
 
-/// The next step of the leader of a shard that is being split.
+/// The next step for the leader of a shard that is being split.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum SplitStep {
-    /// Only checks the progress.
+    /// Reports the progress without changing anything.
     Look,
-    /// Copies some of the records that the new shard needs.
+    /// Copies a batch of the records that the new shard needs.
     Prepare(PlannedSplit),
-    /// Gives the slots to a new shard with these members.
+    /// Transfers the slots to a new shard with these members.
     Part(PlannedSplit, Vec<NodeId>),
-    /// Removes some of the records that the new shard has taken over; the new shard has a leader.
+    /// Removes a batch of the records that moved to the new shard, once that shard has a leader.
     CleanUp(ShardId),
 }
 
-/// The progress of a shard that gives slots away.
+/// The progress of a split, as reported by the parent shard.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SplitProgress {
     /// Some records still have to be copied.
     Copying,
-    /// The new shard is ready to start with this slot.
+    /// The new shard is ready to take over, starting at this slot.
     Ready(Slot),
     /// The slots belong to the new shard.
     Parted(ShardId),
-    /// The new shard works on its own; its records are being removed from the old one.
+    /// The new shard is running, and its records are being removed from the parent.
     Removing(ShardId),
     /// There is no split in progress.
     Done,
 }
 
-/// A step of a merge that the directory planned at the epoch `since`.
+/// A step of a merge that the metadata group planned at epoch `since`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[allow(missing_docs)]
 pub struct MergeStep {
@@ -199,34 +202,34 @@ pub struct MergeStep {
     pub kind: MergeStepKind,
 }
 
-/// What a shard does in a step of a merge.
+/// The action of a shard in a merge step.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum MergeStepKind {
-    /// It stops answering, because it goes into the shard below it.
+    /// Stops serving requests, because the shard is being merged into the preceding shard.
     Close,
-    /// It answers again, because the merge was given up.
+    /// Resumes serving requests, because the merge was aborted.
     Reopen,
-    /// It takes over some records of this closed shard, and with the last of them its slots.
+    /// Imports a batch of records from this closed shard. The last batch also transfers the slots.
     Take(ShardId),
 }
 
-/// How far a replica is with merges, each named by the epoch of the directory that planned it.
+/// A replica's progress in merges. Each merge is identified by the metadata epoch at which it was planned.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct MergeProgress {
     /// The merge for which the shard is closed.
     pub closed_since: Option<u64>,
-    /// The last merge by which the shard got slots; 0: there was none.
+    /// The last merge in which the shard gained slots, or 0 if there was none.
     pub taken_since: u64,
 }
 
-/// Returns true if a shard is being split, or comes from a split that is not finished. Its replicas must not move.
-/// For a question about a single shard; [`SplitHistory`] answers many.
+/// Returns true if the shard is the parent or child of an unfinished split, in which case its replicas must not move.
+/// Use [`SplitHistory`] to query many shards.
 pub fn is_split(shards: &[Shard], shard: &Shard) -> bool {
     let is_child = |other: &Shard| other.is_unborn() && other.parent == Some(shard.id);
     shard.split.is_some() || shard.is_unborn() || shards.iter().any(is_child)
 }
 
-/// All shards in slot order, together covering every slot once.
+/// All shards in slot order. Together they cover every slot exactly once.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[allow(missing_docs)]
 pub struct ShardMap {
@@ -235,7 +238,7 @@ pub struct ShardMap {
 }
 
 impl ShardMap {
-    /// Divides the slots evenly into `count` shards, each with replicas on `factor` nodes, assigned in turn.
+    /// Divides the slots evenly into `count` shards, each with replicas on `factor` nodes, assigned round-robin.
     pub fn found(count: u64, nodes: &[NodeId], factor: usize) -> ShardMap {
         let width = u64::MAX / count.max(1);
         let shards = (0..count)
@@ -250,17 +253,17 @@ impl ShardMap {
         ShardMap { epoch: 1, shards }
     }
 
-    /// Returns the shard with the slots that it had at its foundation, including those given away since. For a
-    /// question about a single shard; [`SplitHistory`] answers many.
+    /// Returns the shard with its original slot range, including slots that were later split off. Use [`SplitHistory`]
+    /// to query many shards.
     pub fn as_founded(&self, shard: &Shard) -> Shard {
         let children = self.shards.iter().filter(|child| child.parent == Some(shard.id));
-        // A child gets the end of the slots that its parent has at that time.
+        // A child gets the upper end of its parent's slot range at the time of the split.
         let last = children.map(|child| self.as_founded(child).last).max();
         Shard { last: last.unwrap_or(shard.last).max(shard.last), ..shard.clone() }
     }
 
-    /// Returns the other shards that have ever owned slots of this one. Looks at each pair of shards; [`SplitHistory`]
-    /// does not.
+    /// Returns the other shards that have ever owned slots of `shard`. Unlike [`SplitHistory`], this compares every
+    /// pair of shards.
     pub fn with_slots_of<'a>(&'a self, shard: &'a Shard) -> impl Iterator<Item = &'a Shard> {
         self.shards.iter().filter(|other| {
             let had = self.as_founded(other);
@@ -289,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_of_a_shard_is_on_who_is_left() {
+    fn a_shard_keeps_only_the_replicas_of_surviving_nodes() {
         // (replicas, leaving, former) before, lost nodes, (replicas, leaving, former) after, `moving`.
         type Left<'a> = (&'a [u64], &'a [u64], &'a [u64]);
         let cases: [(Left<'_>, &[u64], Left<'_>, bool); 6] = [
@@ -311,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shard_that_is_still_to_come_is_so_whoever_is_lost() {
+    fn an_unstarted_child_shard_stays_unstarted_when_nodes_are_lost() {
         let shard = Shard::founded(ShardId(2), Slot(9), Slot(u64::MAX), nodes(&[1, 2, 3]));
         let unborn = Shard { parent: Some(ShardId(1)), moving: true, ..shard };
         assert!(unborn.is_unborn());

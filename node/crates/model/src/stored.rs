@@ -1,5 +1,5 @@
-//! A stored tree: its records, their keys, and reads of them. Whatever a record contains is defined here or in
-//! `vocabulary`, so that a change of the stored format shows in this folder.
+//! The stored tree: its records, their keys, and typed reads. Every type that a record contains is defined here or in
+//! `vocabulary`, so that changes to the storage format are visible in this directory.
 
 pub mod key;
 pub mod late;

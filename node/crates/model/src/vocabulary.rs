@@ -1,5 +1,4 @@
-//! The words of the standard as types. They say what something is called and how it is written, not what is permitted:
-//! that is up to `rules`.
+//! Types for the terms of the standard. They define names and formats; `rules` defines what is permitted.
 
 pub mod command_values;
 pub mod contact;

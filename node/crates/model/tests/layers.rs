@@ -1,4 +1,4 @@
-//! The layers of the crate, as a test: `lib.rs` has them in reading order, and none uses a later one.
+//! Checks the crate's layering: `lib.rs` lists the layers in reading order, and no layer uses a later one.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -6,14 +6,14 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Modules of `lib.rs` that are no layers: names of earlier releases, and a tree for tests.
+/// Modules in `lib.rs` that are not layers: the aliases for earlier releases, and the test fixture.
 const OUTSIDE: [&str; 2] = ["renamed", "fixture"];
 
 /// The names in the crate's root, each with the position of its layer.
 struct Layers(BTreeMap<String, usize>);
 
 impl Layers {
-    /// Reads `mod` and `use` of `lib.rs`.
+    /// Parses the `mod` and `use` items of `lib.rs`.
     fn read() -> Layers {
         let text = read(&src().join("lib.rs"));
         let lib = tokens(&text);
@@ -26,7 +26,7 @@ impl Layers {
                     layers.insert((*module).to_owned(), count);
                 }
                 ["use", layer, "::", "*", ..] => {
-                    for entry in fs::read_dir(src().join(layer)).expect("a layer has a folder") {
+                    for entry in fs::read_dir(src().join(layer)).expect("a layer has a directory") {
                         let module = entry.expect("readable").path().with_extension("");
                         let module = module.file_name().expect("a module has a name").to_string_lossy();
                         layers.insert(module.into_owned(), layers[*layer]);
@@ -42,7 +42,7 @@ impl Layers {
         Layers(layers)
     }
 
-    /// Returns the names that a module takes from later layers.
+    /// Returns the names that a module imports from later layers.
     fn forbidden<'a>(&self, module: &[&str], source: &'a str) -> Vec<&'a str> {
         let own = self.0[module[0]];
         let mut names = from_root(&tokens(source), module.len());
@@ -51,8 +51,7 @@ impl Layers {
     }
 }
 
-/// Returns the names that code takes from the crate's root: after `crate::`, or after as many `super::` as the module is
-/// deep.
+/// Returns the names that the code imports from the crate root, through `crate::` or through `depth` times `super::`.
 fn from_root<'a>(code: &[&'a str], depth: usize) -> Vec<&'a str> {
     let to_root = ["super", "::"].repeat(depth);
     let mut found = Vec::new();
@@ -65,7 +64,7 @@ fn from_root<'a>(code: &[&'a str], depth: usize) -> Vec<&'a str> {
     found
 }
 
-/// Returns the names that code takes from the module `depth` levels above it.
+/// Returns the names that the code imports from the module `depth` levels above it.
 fn from_super<'a>(code: &[&'a str], depth: usize) -> Vec<&'a str> {
     let way = ["super", "::"].repeat(depth);
     let starts = |at: usize| at < 2 || code[at - 2..at] != ["super", "::"];
@@ -95,7 +94,7 @@ fn first_names<'a>(path: &[&'a str]) -> Vec<&'a str> {
     names
 }
 
-/// Splits code into words, `::` and single characters. Comments on lines of their own and tests are left out.
+/// Splits code into words, `::` and single characters. Skips tests and whole-line comments.
 fn tokens(source: &str) -> Vec<&str> {
     let production = source.split("#[cfg(test)]\nmod tests").next().unwrap_or_default();
     let mut tokens = Vec::new();
@@ -122,7 +121,7 @@ fn read(file: &Path) -> String {
     fs::read_to_string(file).unwrap_or_else(|e| panic!("{}: {e}", file.display()))
 }
 
-/// Adds the sources in a folder and below it.
+/// Collects the source files in a directory, recursively.
 fn sources(folder: &Path, into: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(folder).unwrap_or_else(|e| panic!("{}: {e}", folder.display())) {
         let path = entry.expect("readable").path();
@@ -166,7 +165,7 @@ fn a_forbidden_import_is_found_however_it_is_written() {
     check("// crate::query\nuse crate::{key::Key, renamed::tree::*};\nuse super::key::Range;", &[]);
 }
 
-/// Returns for each name in the crate's root the module that has it.
+/// Maps each name in the crate root to the module that defines it.
 fn owners() -> BTreeMap<String, String> {
     let text = read(&src().join("lib.rs"));
     let lib = tokens(&text);
@@ -184,8 +183,7 @@ fn owners() -> BTreeMap<String, String> {
     owners
 }
 
-/// Returns the modules that remain when those that use no remaining one are taken away again and again: rings, and what
-/// uses them.
+/// Repeatedly removes the modules that depend on no remaining module. Returns the rest: cycles and their dependents.
 fn rings(mut uses: BTreeMap<String, BTreeSet<String>>) -> BTreeMap<String, BTreeSet<String>> {
     loop {
         let free: Vec<String> =
@@ -199,7 +197,7 @@ fn rings(mut uses: BTreeMap<String, BTreeSet<String>>) -> BTreeMap<String, BTree
 }
 
 #[test]
-fn modules_of_a_layer_form_no_ring() {
+fn modules_of_a_layer_have_no_dependency_cycle() {
     let owners = owners();
     let mut layers: BTreeMap<String, BTreeMap<String, BTreeSet<String>>> = BTreeMap::new();
     let mut files = Vec::new();
@@ -228,7 +226,7 @@ fn modules_of_a_layer_form_no_ring() {
 }
 
 #[test]
-fn a_ring_is_found() {
+fn a_cycle_is_detected() {
     let uses =
         |name: &str, used: &[&str]| (name.to_owned(), used.iter().map(|name| (*name).to_owned()).collect());
     let modules = [uses("a", &["b"]), uses("b", &["c"]), uses("c", &["b", "d"]), uses("d", &[])];

@@ -1,16 +1,15 @@
-//! Plans the next changes of replica placement: as many shards at once as the limits allow, one replica of each.
+//! Plans the next replica moves: as many shards concurrently as the limits allow, and one replica per shard.
 //!
-//! The most urgent problems are solved first: preferred leaders on nodes that are being drained or are gone; replicas on
-//! such nodes, or too few replicas; two replicas in one zone; nodes that lead more shards than others; nodes with more
-//! replicas than others.
+//! Problems are fixed in order of urgency: preferred leaders on draining or lost nodes; replicas on such nodes, or too
+//! few replicas; two replicas in one zone; uneven leader counts; uneven replica counts.
 //!
-//! The cost of a plan follows the number of shards, not the number of changes: the nodes of each zone are kept in the
-//! order of their replicas, so a change looks at the zones, and at few nodes of each.
+//! The cost of a plan is proportional to the number of shards, not the number of changes. The nodes of each zone are
+//! kept sorted by replica count, so a change examines each zone but only a few of its nodes.
 //!
-//! Invariants: a shard keeps its number of replicas, as a new replica replaces an old one. No change is started for a
-//! shard that is moving, unless one of its nodes must be left; for a shard that is being split, because its replicas
-//! hold the data that the new one starts with; or for a shard without a leader, because only the leader can change the
-//! membership. Each change improves the placement in the order above, so the changes come to an end.
+//! Invariants: a move keeps the shard's replica count, because a new replica replaces an old one. The planner does not
+//! start a change for a shard that is moving, unless a replica must leave its node; for a shard that is being split,
+//! because its replicas hold the new shard's initial data; or for a shard without a leader, because only the leader can
+//! change the membership. Each change improves the placement in the order above, so planning converges.
 
 use super::{NodeId, Shard, SplitHistory};
 use std::{
@@ -28,38 +27,38 @@ use members::Members;
 /// A cluster member, as seen by the planner.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NodeEligibility {
-    /// Its failure zone; empty if unknown.
+    /// The node's failure zone; empty if unknown.
     pub zone: String,
-    /// True if it may get replicas: it answers and is not being drained.
+    /// True if the node can receive replicas: it is responsive and not draining.
     pub takes: bool,
-    /// True if its replicas may stay: it is not being drained and has not been gone for too long.
+    /// True if the node can keep its replicas: it is not draining and has not been unreachable for too long.
     pub keeps: bool,
-    /// True if it may lead: its disk is healthy. A node whose replicas may not stay does not lead either.
+    /// True if the node can lead shards: its disk is healthy. Leading also requires `keeps`.
     pub leads: bool,
 }
 
 /// The limits of a plan.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MoveLimits {
-    /// Number of replicas of a shard, if there are enough nodes.
+    /// The replication factor: the number of replicas per shard, if there are enough nodes.
     pub factor: usize,
-    /// Maximum number of replicas that a node receives at the same time, and of those that it sends.
+    /// Maximum number of replicas that a node receives concurrently. The same limit applies to sending.
     pub moves_per_node_max: usize,
-    /// Maximum number of shards that move at the same time in the whole cluster.
+    /// Maximum number of shards that move concurrently in the cluster.
     pub moves_max: usize,
 }
 
 /// The leader of a shard, which sends the state to new replicas.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ShardLeader {
-    /// Its node.
+    /// The leader's node.
     pub node: NodeId,
     /// Nodes that are still receiving their replica.
     pub recipients: Vec<NodeId>,
 }
 
-/// Returns all shards, in the same order, as they should be placed next; unchanged if the placement is good or nothing
-/// can be done now. `leader` returns the leader of a shard, if there is one.
+/// Returns all shards, in the same order, with their next placement. The shards are unchanged if the placement is good
+/// or no move is currently possible. `leader` returns a shard's leader, if it has one.
 pub fn plan(
     shards: Vec<Shard>,
     nodes: &BTreeMap<NodeId, NodeEligibility>,
@@ -77,12 +76,12 @@ pub fn plan(
 
 struct Plan {
     shards: Vec<Shard>,
-    /// The node of each shard's leader; a shard without one cannot be changed.
+    /// The leader node of each shard. A shard without a leader cannot be changed.
     leaders: Vec<Option<NodeId>>,
     members: Members,
     history: SplitHistory,
     factor: usize,
-    /// Number of shards that may still begin to move.
+    /// Number of moves that can still be started.
     moves_left: usize,
 }
 
@@ -106,8 +105,8 @@ impl Plan {
         }
     }
 
-    /// Transfers leadership away from a node whose replicas may not stay, before anything else happens to it; and from
-    /// a node that should not lead, if another one may.
+    /// Transfers leadership away from nodes that cannot keep their replicas, before those replicas move. Also transfers
+    /// it away from nodes that should not lead, if another replica can.
     fn lead_elsewhere(&mut self) {
         for at in 0..self.shards.len() {
             let members = &self.members;
@@ -124,13 +123,13 @@ impl Plan {
         }
     }
 
-    /// Replaces replicas whose nodes may not keep them, and adds missing ones.
+    /// Replaces replicas on nodes that cannot keep them, and adds missing replicas.
     fn repair(&mut self) {
         let replicas_wanted = self.members.keepers().min(self.factor);
         for at in 0..self.shards.len() {
             let shard = &self.shards[at];
             let is_open = shard.moving && !self.history.is_splitting(shard.id) || self.may_begin(at);
-            // If no replica is left, no node could give a new one its state.
+            // If no replica is left, no node can send the state to a new replica.
             if !is_open || shard.replicas.is_empty() {
                 continue;
             }
@@ -147,7 +146,7 @@ impl Plan {
         }
     }
 
-    /// Moves one of two replicas that share a zone to a zone with fewer of them.
+    /// Moves one of two replicas that share a zone to a zone with fewer replicas of the shard.
     fn spread_zones(&mut self) {
         for at in 0..self.shards.len() {
             if !self.members.is_crowded(&self.shards[at]) || !self.may_begin(at) {
@@ -169,7 +168,8 @@ impl Plan {
         }
     }
 
-    /// Moves replicas from nodes that have at least two more than others, first from those with the most.
+    /// Moves replicas away from nodes that have at least two more than another node, starting with the most loaded
+    /// node.
     fn level(&mut self) {
         let mut shards = self.shards_by_node();
         let mut nodes: BTreeSet<(Reverse<usize>, NodeId)> =
@@ -190,7 +190,8 @@ impl Plan {
         }
     }
 
-    /// Returns the shards that may leave each node. The last ones go first: those that the node should not lead.
+    /// Returns the shards that can move away from each node. Callers pop from the end, so shards for which the node is
+    /// not the preferred leader move first.
     fn shards_by_node(&self) -> BTreeMap<NodeId, Vec<usize>> {
         let mut shards = BTreeMap::<NodeId, Vec<usize>>::new();
         for leads in [true, false] {
@@ -205,7 +206,7 @@ impl Plan {
         shards
     }
 
-    /// Changes preferred leaders whose nodes should lead at least two shards more than the node of another replica.
+    /// Changes a shard's preferred leader if that node leads at least two more shards than the node of another replica.
     fn level_leaders(&mut self) {
         for at in 0..self.shards.len() {
             let members = &self.members;
@@ -219,25 +220,25 @@ impl Plan {
             let to = others.min_by_key(|node| (members.leads(*node), *node));
             if let Some(to) = to.filter(|to| members.leads(first) >= members.leads(*to) + 2) {
                 self.change(at, |shard| shard.led_by(to));
-                // The next leader sends the next replica: the present one has more of them to send.
+                // Leave the next move to the new leader, because the current leader has more replicas to send.
                 self.leaders[at] = None;
             }
         }
     }
 
-    /// Returns true if a shard has a leader, does not move and is not being split.
+    /// Returns true if the shard has a leader and is neither moving nor being split.
     fn is_standing(&self, at: usize) -> bool {
         let shard = &self.shards[at];
         self.leaders[at].is_some() && !shard.moving && !self.history.is_splitting(shard.id)
     }
 
-    /// Returns true if a shard may begin to move now.
+    /// Returns true if a move of the shard can start now.
     fn may_begin(&self, at: usize) -> bool {
         let may_send = |leader| self.members.may_send(leader);
         self.moves_left > 0 && self.is_standing(at) && self.leaders[at].is_some_and(may_send)
     }
 
-    /// Puts a shard into its next state, if it has a leader that can carry it out.
+    /// Applies a change to a shard if it has a leader to execute the change.
     fn change(&mut self, at: usize, next: impl FnOnce(&Shard) -> Shard) {
         let Some(leader) = self.leaders[at] else { return };
         let last = &self.shards[at];

@@ -1,17 +1,17 @@
-//! Finds the slot at which a shard can be cut into halves, by the amount of data or load in its slots.
+//! Finds the slot at which to split a shard in half, by the amount of data or load in its slots.
 
 use crate::path::Slot;
 use std::sync::{Arc, OnceLock};
 
-/// Number of parts in which the slots of a shard are counted.
+/// Number of histogram buckets.
 const PARTS: usize = 1_024;
 
-/// A histogram over a shard's slots in equal parts, so that its size is bounded.
+/// A histogram of a shard's slots. It has a fixed number of equal buckets, so its size is bounded.
 #[derive(Clone, Debug)]
 pub struct SlotHistogram {
     first: Slot,
     last: Slot,
-    /// Shared with its copies, so that a look at an idle shard neither copies nor computes anything.
+    /// Shared between clones, so that inspecting an idle shard neither copies nor computes anything.
     counts: Arc<Counts>,
 }
 
@@ -77,7 +77,7 @@ impl SlotHistogram {
             let off = (2 * below).abs_diff(total);
             let cut = at + 1;
             let center = PARTS / 2;
-            // Of equally good cuts, the one nearest the middle of the slots wins.
+            // Ties go to the split point nearest the middle of the slot range.
             let rank = (off, cut.abs_diff(center));
             if best.is_none_or(|(best_rank, ..)| rank < best_rank) {
                 best = Some((rank, cut, below));
@@ -100,9 +100,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_shard_is_cut_where_it_holds_as_much_before_as_behind() {
+    fn a_shard_is_split_at_the_weighted_median() {
         let whole = || SlotHistogram::new(Slot(0), Slot(u64::MAX));
-        assert_eq!(whole().middle(), (Slot(1 << 63), 50), "nothing is there");
+        assert_eq!(whole().middle(), (Slot(1 << 63), 50), "the histogram is empty");
         let mut heavy_end = whole();
         for slot in (0..100).map(|at| u64::MAX / 100 * at) {
             heavy_end.add(Slot(slot), if slot < u64::MAX / 2 { 1 } else { 3 });
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn what_stands_in_one_slot_is_not_halved_and_says_so() {
+    fn a_single_heavy_slot_is_reported_as_an_uneven_split() {
         let mut one = SlotHistogram::new(Slot(0), Slot(u64::MAX));
         assert_eq!(one.middle().1, 50);
         let before = one.clone();
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn the_fewest_slots_are_cut_between_two() {
+    fn a_small_range_is_split_with_slots_on_both_sides() {
         for (first, last) in [(4, 5), (4, 6), (0, 1_500), (u64::MAX - 1, u64::MAX)] {
             let mut share = SlotHistogram::new(Slot(first), Slot(last));
             share.add(Slot(first), 5);

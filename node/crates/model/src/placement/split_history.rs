@@ -1,27 +1,27 @@
-//! The splits that made the shards of a map what they are.
+//! The history of the splits that produced a shard map.
 //!
-//! A directory with thousands of shards is read often, so this table is made once for each directory: to compare all
-//! pairs of shards would take minutes.
+//! The cluster metadata can have thousands of shards and is read often, so this table is built once per metadata
+//! version. Comparing all pairs of shards would take minutes.
 
 use super::{Shard, ShardId};
 use crate::path::Slot;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Tells which shard came from which, and which of them are being split.
+/// Records the parent of each shard, and which shards are being split.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SplitHistory {
-    /// The shard from which each shard of a split came.
+    /// The parent of each shard that was created by a split.
     parents: BTreeMap<ShardId, ShardId>,
-    /// The last slot at the foundation, for shards that have given slots away since.
+    /// The original last slot of each shard that has since been split.
     founded_last: BTreeMap<ShardId, Slot>,
     /// Shards that are being split.
     splitting: BTreeSet<ShardId>,
-    /// The new shard of each split that has not been seen with a leader yet.
+    /// Child shards that have not yet been seen with a leader, by parent.
     unborn: BTreeMap<ShardId, ShardId>,
 }
 
 impl SplitHistory {
-    /// Reads the shards of a map once.
+    /// Builds the history from the shards of a map.
     pub fn of(shards: &[Shard]) -> SplitHistory {
         let mut history = SplitHistory::default();
         for shard in shards {
@@ -36,7 +36,7 @@ impl SplitHistory {
             }
         }
         for shard in shards.iter().filter(|shard| shard.parent.is_some()) {
-            // A new shard gets the end of the slots that its parent has at that time.
+            // A child gets the upper end of its parent's slot range at the time of the split.
             for ancestor in history.ancestors(shard.id).collect::<Vec<_>>() {
                 let last = history.founded_last.entry(ancestor).or_insert(shard.last);
                 *last = shard.last.max(*last);
@@ -45,25 +45,27 @@ impl SplitHistory {
         history
     }
 
-    /// Returns the shards that had slots of this one before it, the last one first.
+    /// Returns the previous owners of a shard's slots, most recent first.
     pub fn ancestors(&self, shard: ShardId) -> impl Iterator<Item = ShardId> {
-        // A new shard has the highest number so far, so even a damaged directory makes no circle.
+        // A child always has a higher id than its parent. Checking this prevents cycles even if the metadata is
+        // corrupt.
         let parent = |child: &ShardId| self.parents.get(child).copied().filter(|parent| parent < child);
         std::iter::successors(parent(&shard), parent)
     }
 
-    /// Returns the shard with the slots that it had at its foundation, including those given away since.
+    /// Returns the shard with its original slot range, including slots that were later split off.
     pub fn as_founded(&self, shard: &Shard) -> Shard {
         let last = self.founded_last.get(&shard.id).copied().unwrap_or(shard.last);
         Shard { last: last.max(shard.last), ..shard.clone() }
     }
 
-    /// Returns true if a shard is being split, or comes from a split that is not finished. Its replicas must not move.
+    /// Returns true if the shard is the parent or child of an unfinished split, in which case its replicas must not
+    /// move.
     pub fn is_splitting(&self, shard: ShardId) -> bool {
         self.splitting.contains(&shard)
     }
 
-    /// Returns the new shard of a split that has not been seen with a leader yet.
+    /// Returns the shard's child, if the child has not yet been seen with a leader.
     pub fn unborn_child(&self, shard: ShardId) -> Option<ShardId> {
         self.unborn.get(&shard).copied()
     }
@@ -74,7 +76,8 @@ mod tests {
     use super::*;
     use crate::placement::{NodeId, PlannedSplit, ShardMap, is_split};
 
-    /// 1 was split into 1, 3 and 4, and 3 into 3 and 5, which has no leader yet; 2 shall be split.
+    /// Shard 1 was split into 1, 3 and 4, and shard 3 into 3 and 5, which has no leader yet. A split of shard 2 is
+    /// planned.
     fn split_often() -> ShardMap {
         let shard = |id, first, last, parent: Option<u64>| Shard {
             parent: parent.map(ShardId),
@@ -93,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shard_knows_who_had_its_slots() {
+    fn the_history_reports_previous_owners_and_unfinished_splits() {
         let map = split_often();
         let history = SplitHistory::of(&map.shards);
         let ancestors = |id| history.ancestors(ShardId(id)).map(|shard| shard.0).collect::<Vec<_>>();
@@ -109,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn it_says_the_same_as_a_look_at_each_pair() {
+    fn the_history_agrees_with_a_pairwise_comparison() {
         let map = split_often();
         let history = SplitHistory::of(&map.shards);
         for shard in &map.shards {
@@ -121,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_directory_makes_no_circle() {
+    fn corrupt_metadata_does_not_cause_a_cycle() {
         let shard = |id, parent| Shard {
             parent: Some(ShardId(parent)),
             ..Shard::founded(ShardId(id), Slot(0), Slot(9), vec![NodeId(1)])

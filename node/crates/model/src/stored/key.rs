@@ -1,14 +1,14 @@
-//! Keys of stored records: byte strings whose order is the order of the tree.
+//! Keys of stored records: byte strings that sort in tree order.
 //!
-//! `Space::Slot` keys belong to a subtree and move with its slot; `Space::Shard` keys (reply table, sessions, expiry
-//! index, outbox, listing of root collections, discovery index, totals) belong to the Raft group. The replica puts the
-//! group's number or the slot before the bytes, so a shard is one contiguous range of slots and one small range of its
-//! own.
+//! `Space::Slot` keys belong to a subtree and move with its slot. `Space::Shard` keys (reply table, sessions, expiry
+//! index, outbox, root collection listings, discovery index, totals) belong to the Raft group. The replica prefixes
+//! each key with the group number or the slot, so a shard consists of one contiguous range of slots and one small range
+//! for its own keys.
 //!
-//! The first byte is the kind. A path is stored as its segments, each terminated by a zero byte, which no segment
-//! contains, so every key below a path begins with the path's bytes. A resource is stored under `parent 0x01 name`: the
-//! children of a collection are one range without deeper descendants, because a deeper key continues with a segment,
-//! whose first byte is above 0x1f. Numbers are big endian. Released key formats never change.
+//! The first byte is the key's kind. A path is stored as its segments, each terminated by a zero byte, which no segment
+//! contains, so every key below a path starts with the path's bytes. A resource is stored under `parent 0x01 name`. The
+//! children of a collection therefore form one range without deeper descendants, because a deeper key continues with a
+//! segment, whose first byte is above 0x1f. Numbers are big-endian. Released key formats never change.
 
 pub use crate::renamed::key::*;
 
@@ -38,12 +38,12 @@ pub struct Key {
     pub bytes: Vec<u8>,
 }
 
-/// A property by which resources can be found.
+/// An indexed property of a resource.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Term<'a> {
     /// A resource has this searchString.
     SearchString(&'a str),
-    /// A contentInstance has this searchString. Separate from the term above, because instances are reported only on
+    /// A contentInstance has this searchString. This is a separate term because discovery reports instances only on
     /// request.
     InstanceSearchString(&'a str),
     /// An SCL is registered with this `link`, in its normal form (`route`).
@@ -54,7 +54,7 @@ pub enum Term<'a> {
     Address(&'a str),
     /// A resource is of this type.
     Type(ResourceType),
-    /// The accessRight of this name (`right`) governs the resource that a subscription watches.
+    /// The accessRight with this name (`right`) governs a subscription's subscribed-to resource.
     Governs(&'a str),
 }
 
@@ -123,7 +123,7 @@ impl Key {
         of_subtree(container, bytes)
     }
 
-    /// `Record::Pointer`: the sequence of the instance to which a client gave this id.
+    /// `Record::Pointer`: the sequence of the instance with this client-chosen id.
     pub fn instance_id(container: &Path, id: &str) -> Key {
         let mut bytes = path_bytes(INSTANCE_ID, container);
         bytes.push(CHILD);
@@ -131,7 +131,7 @@ impl Key {
         of_subtree(container, bytes)
     }
 
-    /// `Record::Pointer`: length of the span of a late instance (`late`).
+    /// `Record::Pointer`: the span length of a late instance (`late`).
     pub fn late(container: &Path, group: LateGroup, first: Timestamp, digest: u64, sequence: u64) -> Key {
         let mut bytes = late_bytes(container, group, first);
         bytes.extend_from_slice(&digest.to_be_bytes());
@@ -167,12 +167,12 @@ impl Key {
         of_subtree(channel, bytes)
     }
 
-    /// `Record::Deferred`: a deferred request, at its place.
+    /// `Record::Deferred`: the asynchronous request at this path.
     pub fn deferred(place: &Path) -> Key {
         of_subtree(place, path_bytes(DEFERRED, place))
     }
 
-    /// `Record::Kept`: totals of the entity that a place belongs to.
+    /// `Record::Kept`: totals of the entity that owns the asynchronous request at `place`.
     pub fn kept_of_entity(place: &Path) -> Key {
         of_subtree(place, path_bytes(KEPT, &place.subtree().path()))
     }
@@ -194,8 +194,8 @@ impl Key {
         Key { space: Space::Shard, bytes: vec![STORED, rcat.number()] }
     }
 
-    /// An entry of the lane of requests that an entity has stored for one SCL. Entries are ordered as they are sent:
-    /// the highest category first, then by number.
+    /// An entry in the store-and-forward queue from one entity to one SCL. Entries sort in sending order: highest
+    /// category first, then by number.
     pub fn lane(place: &Path, target: &str, rcat: Rcat, number: u64) -> Key {
         let mut bytes = lane_bytes(place, target);
         bytes.push(u8::MAX - rcat.number());
@@ -204,7 +204,8 @@ impl Key {
         of_subtree(place, bytes)
     }
 
-    /// Returns the place that an entry of a lane refers to. `beside` is any place of the same entity.
+    /// Returns the path of the request that a store-and-forward queue entry refers to. `beside` is the path of any
+    /// request of the same entity.
     pub fn waiting_place(bytes: &[u8], beside: &Path) -> Option<Path> {
         let at = lane_bytes(beside, "").len() + 1 + size_of::<u64>();
         let id = bytes.get(at..).filter(|_| bytes.first() == Some(&LANE))?;
@@ -232,13 +233,13 @@ impl Key {
         Key { space: Space::Shard, bytes }
     }
 
-    /// `Record::Pointer`: the sequence for the next entry of a queue. If it is absent, the next entry gets a sequence
-    /// that no earlier queue at this path used.
+    /// `Record::Pointer`: the sequence for the next entry of a queue. If the record is absent, the next entry gets a
+    /// sequence that no earlier queue at this path used.
     pub fn outbox_next(queue: &Path) -> Key {
         Key { space: Space::Shard, bytes: queue_bytes(OUTBOX_NEXT, queue) }
     }
 
-    /// `Record::Reply`: the recorded answer of a request.
+    /// `Record::Reply`: the stored response to a request.
     pub fn reply(session: u64, sequence: u64) -> Key {
         let mut bytes = Vec::with_capacity(1 + 2 * size_of::<u64>());
         bytes.push(REPLY);
@@ -277,7 +278,8 @@ impl Key {
         Key { space: Space::Shard, bytes }
     }
 
-    /// `Record::Pointer`: the time at which an SCL was entered with this `link`, at its place (`links`).
+    /// `Record::Pointer`: the time at which an SCL was registered with this `link`, stored in the subtree of `place`
+    /// (`links`).
     pub fn link(place: &Path, link: &str, scl: &str) -> Key {
         let link = normal(link);
         let mut bytes = link_bytes(&link);
@@ -286,7 +288,7 @@ impl Key {
         of_subtree(place, bytes)
     }
 
-    /// `Record::Claim`: the claim on a name of oneM2M, at its place.
+    /// `Record::Claim`: the reservation of a oneM2M root name, stored at `place`.
     pub fn claim(place: &Path) -> Key {
         of_subtree(place, path_bytes(CLAIM, place))
     }
@@ -307,7 +309,7 @@ impl Key {
     /// Returns the queue that an outbox entry or its counter belongs to; `None` for invalid bytes.
     pub fn queue(bytes: &[u8]) -> Option<Path> {
         let path = bytes.get(1 + size_of::<u64>()..)?;
-        // No segment holds this byte.
+        // No segment contains this byte.
         segments(&path[..path.iter().position(|byte| *byte == CHILD)?])
     }
 
@@ -374,14 +376,15 @@ pub fn is_instance(bytes: &[u8]) -> bool {
 pub enum RecordOwner {
     /// The shard that owns this slot.
     Slot(Slot),
-    /// Both shards, so that either one answers a request that was applied before in the same way.
+    /// Both shards, so that either one returns the same response to a retry of a request that was applied before the
+    /// split.
     Both,
-    /// The old shard: its messages to sclBase's subtree, and its totals, which are counted anew.
+    /// The parent shard. Applies to its messages to sclBase's subtree, and to its totals, which are recomputed.
     Shard,
 }
 
 impl RecordOwner {
-    /// Returns the owner according to the key's bytes; `None` if they are invalid.
+    /// Returns the owner of a key; `None` if the key is invalid.
     pub fn of(bytes: &[u8]) -> Option<RecordOwner> {
         let slot = |bytes: &[u8]| Some(Slot(u64::from_be_bytes(*bytes.first_chunk::<8>()?)));
         let (kind, rest) = bytes.split_first()?;
@@ -404,8 +407,8 @@ impl RecordOwner {
     }
 }
 
-/// Returns the place of a deferred request if a key of the shard or of a slot refers to one. The keys that exist,
-/// together with those that change, lead to all such requests.
+/// Returns the path of the asynchronous request that a shard or slot key refers to, if any. Applying this function to
+/// the existing keys and to all changed keys finds every asynchronous request.
 pub fn place_by(bytes: &[u8]) -> Option<Path> {
     let (kind, rest) = bytes.split_first()?;
     let path = match *kind {
@@ -418,14 +421,14 @@ pub fn place_by(bytes: &[u8]) -> Option<Path> {
 }
 
 impl Range {
-    /// The resources directly below a path, in order of their names.
+    /// The direct children of a path, in name order.
     pub fn children(parent: &Path) -> Range {
         let mut from = path_bytes(RESOURCE, parent);
         from.push(CHILD);
         Range::prefix(space(parent), from)
     }
 
-    /// The children after a name.
+    /// The children whose names sort after `after`.
     pub fn children_after(parent: &Path, after: &str) -> Range {
         let mut range = Range::children(parent);
         range.from.extend_from_slice(after.as_bytes());
@@ -451,7 +454,7 @@ impl Range {
         Range { space: space(container), from: at(from), to: at(to) }
     }
 
-    /// The late instances of a group that begin at `first` and have contents with this digest.
+    /// The late instances of a group that start at `first` and whose content has this digest.
     pub fn late_with(container: &Path, group: LateGroup, first: Timestamp, digest: u64) -> Range {
         let mut from = late_bytes(container, group, first);
         from.extend_from_slice(&digest.to_be_bytes());
@@ -465,7 +468,7 @@ impl Range {
         Range::prefix(space(channel), from)
     }
 
-    /// The entries of a lane.
+    /// The entries of a store-and-forward queue.
     pub fn lane(place: &Path, target: &str) -> Range {
         Range::prefix(space(place), lane_bytes(place, target))
     }
@@ -475,7 +478,7 @@ impl Range {
         Range { space: Space::Shard, from: vec![DUE], to: due_prefix(Timestamp(at.0.saturating_add(1))) }
     }
 
-    /// The members of a root collection in this shard, after a name if one is given.
+    /// The members of a root collection in this shard, optionally starting after a name.
     pub fn listed(collection: &str, after: Option<&str>) -> Range {
         let mut range = Range::prefix(Space::Shard, listed_prefix(collection));
         if let Some(after) = after {
@@ -485,8 +488,8 @@ impl Range {
         range
     }
 
-    /// The index entries of a term at or below a path, after a key if one is given. For sclBase and its collections,
-    /// whose members are subtrees of their own, this is the whole shard.
+    /// The index entries of a term at or below a path, optionally starting after a key. For sclBase and its
+    /// collections, whose members are separate subtrees, the range covers the whole shard.
     pub fn index(term: Term<'_>, prefix: &Path, after: Option<&[u8]>) -> Range {
         let mut bytes = index_bytes(term);
         if !prefix.holds_subtrees() {
@@ -524,7 +527,7 @@ impl Range {
         Range::prefix(space(place), from)
     }
 
-    /// The counters of the queues at or below a path.
+    /// The sequence counters of the queues at or below a path.
     pub fn outbox_nexts_below(path: &Path) -> Range {
         let mut from = vec![OUTBOX_NEXT];
         from.extend_from_slice(&path.slot().0.to_be_bytes());
@@ -532,7 +535,7 @@ impl Range {
         Range::prefix(Space::Shard, from)
     }
 
-    /// The recorded answers of a session with `from <= sequence < to`.
+    /// The stored responses of a session with `from <= sequence < to`.
     pub fn replies(session: u64, from: u64, to: u64) -> Range {
         Range {
             space: Space::Shard,
@@ -546,7 +549,7 @@ impl Range {
         Range::prefix(Space::Shard, vec![SESSION])
     }
 
-    /// The keys that begin with `prefix`, which must not consist of 0xff only.
+    /// The keys that start with `prefix`, which must not consist only of 0xff bytes.
     fn prefix(space: Space, prefix: Vec<u8>) -> Range {
         let mut to = prefix.clone();
         while to.last() == Some(&0xff) {
@@ -571,7 +574,7 @@ fn of_subtree(path: &Path, bytes: Vec<u8>) -> Key {
     Key { space: space(path), bytes }
 }
 
-/// Returns a key's first octet, with room for these segments and a number after them.
+/// Returns a buffer with the key's kind byte, and with capacity for these segments and a trailing number.
 fn key_bytes(kind: u8, segments: &[String]) -> Vec<u8> {
     let length: usize = segments.iter().map(|segment| segment.len() + 1).sum();
     let mut bytes = Vec::with_capacity(length + 2 + size_of::<u64>());
@@ -602,8 +605,8 @@ fn segments(bytes: &[u8]) -> Option<Path> {
 /// Length of the term and the slot that follow the kind.
 const INDEX_PREFIX_BYTES: usize = 16;
 
-/// Terms are hashed, which gives them a fixed length. Readers of the index must check that the found resource has the
-/// term.
+/// Terms are hashed to give them a fixed length. Because hashes can collide, readers must check that the resource has
+/// the term.
 fn index_bytes(term: Term<'_>) -> Vec<u8> {
     let (kind, text) = match term {
         Term::SearchString(text) => (b's', text),
@@ -619,8 +622,8 @@ fn index_bytes(term: Term<'_>) -> Vec<u8> {
     bytes
 }
 
-/// The slot of a queue comes first, so that its entries can be copied with the slot when a shard is split. The path is
-/// terminated by a byte that no longer path has in that position.
+/// The queue's slot comes first, so that a split can copy the entries together with the slot. The path ends with a byte
+/// that a longer path cannot have in that position.
 fn queue_bytes(kind: u8, queue: &Path) -> Vec<u8> {
     let mut bytes = vec![kind];
     bytes.extend_from_slice(&queue.slot().0.to_be_bytes());
@@ -629,7 +632,7 @@ fn queue_bytes(kind: u8, queue: &Path) -> Vec<u8> {
     bytes
 }
 
-/// The SCL is hashed. If two SCLs get the same hash, their requests wait for each other; nothing worse happens.
+/// The target SCL is hashed. A collision only makes the requests for the two SCLs wait for each other.
 fn lane_bytes(place: &Path, target: &str) -> Vec<u8> {
     let mut bytes = path_bytes(LANE, &place.subtree().path());
     bytes.push(CHILD);
@@ -650,7 +653,7 @@ fn late_bytes(container: &Path, group: LateGroup, first: Timestamp) -> Vec<u8> {
     bytes
 }
 
-/// Flipping the sign bit makes the order of signed numbers that of their bytes.
+/// Flips the sign bit so that byte order matches numeric order.
 fn time_bytes(at: Timestamp) -> [u8; 8] {
     (at.0 ^ i64::MIN).to_be_bytes()
 }

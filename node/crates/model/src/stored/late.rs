@@ -1,12 +1,12 @@
-//! Late instances: a part of their readings is older than others that arrived before them.
+//! Late instances, which contain readings older than readings that arrived earlier.
 //!
-//! The instances of a container are stored in the order of their arrival. Nearly all are on time: each begins after the
-//! newest reading of those on time before it. So the order of arrival is that of measurement, too, and a binary search finds
-//! the instances of any time. Only a late instance has an entry in an index.
+//! A container stores instances in arrival order. Nearly all are on time: they start after the newest reading of the
+//! earlier on-time instances. For these, arrival order is also measurement order, so a binary search finds the
+//! instances of any time range. Only late instances have an index entry.
 //!
-//! The index is ordered by the first reading. An instance that reaches into a time may begin before it, by its length at
-//! most. So entries are in groups of similar lengths: otherwise a single import of years would let each search read years of
-//! entries. The digest of the content finds a repeated one among many of the same time.
+//! The index is sorted by first reading. An instance that overlaps a time range can start before it, by at most its own
+//! length. Entries are therefore grouped by length; otherwise, one import that spans years would make every search read
+//! years of entries. The content digest finds a duplicate among many instances with the same start time.
 
 use crate::{
     Path, Timestamp,
@@ -18,12 +18,12 @@ use crate::{
 };
 use xxhash_rust::xxh3::xxh3_64;
 
-/// A late instance, as the index has it.
+/// The index entry of a late instance.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LateInstance {
-    /// The times of its readings.
+    /// The time span of the instance's readings.
     pub span: MeasuredSpan,
-    /// Its sequence.
+    /// The instance's sequence.
     pub sequence: u64,
 }
 
@@ -44,7 +44,7 @@ pub fn read(key: &[u8], record: &Record) -> Option<LateInstance> {
     Some(LateInstance { span: MeasuredSpan { first, last }, sequence })
 }
 
-/// Returns the late instances that have this span and probably this content.
+/// Returns the key range of the late instances that probably have this span and content.
 pub fn similar(container: &Path, span: MeasuredSpan, content: &Content) -> Range {
     Range::late_with(container, LateGroup::of(span), span.first, digest(content))
 }

@@ -1,12 +1,13 @@
-//! The parts of the index of late instances (`late`), by the lengths of their spans.
+//! Partitions the late instance index (`late`) by span length.
 
 use crate::readings::MeasuredSpan;
 
-/// A group of late instances: number `n` has those that are shorter than 2^n milliseconds and in no lower group.
+/// A group of late instances. Group `n` contains the spans that are shorter than 2^n milliseconds and in no lower
+/// group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LateGroup(u8);
 
-/// A set of groups, as bits.
+/// A bit set of groups.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct LateGroups(pub u64);
 
@@ -19,12 +20,12 @@ impl LateGroup {
         LateGroup(u8::try_from(bits).map_or(LateGroup::LAST, |bits| bits.min(LateGroup::LAST)))
     }
 
-    /// Returns its number.
+    /// Returns the group's number.
     pub fn number(self) -> u8 {
         self.0
     }
 
-    /// Returns the greatest length of its spans.
+    /// Returns the maximum span length in this group.
     pub fn length_max(self) -> u64 {
         if self.0 == LateGroup::LAST { u64::MAX } else { (1 << self.0) - 1 }
     }
@@ -36,12 +37,12 @@ impl LateGroups {
         self.0 |= 1 << group.0;
     }
 
-    /// Returns true if it is in the set.
+    /// Returns true if the set contains the group.
     pub fn contains(self, group: LateGroup) -> bool {
         self.0 & 1 << group.0 != 0
     }
 
-    /// Returns the groups, those of short spans first.
+    /// Returns the groups in order of increasing span length.
     pub fn iter(self) -> impl Iterator<Item = LateGroup> {
         (0..=LateGroup::LAST).map(LateGroup).filter(move |group| self.contains(*group))
     }

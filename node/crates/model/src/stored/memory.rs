@@ -1,4 +1,4 @@
-//! A tree in memory for tests and benches, ordered exactly as on a replica.
+//! An in-memory tree for tests and benchmarks, with the same key order as a replica.
 
 use crate::{
     TreeView,
@@ -11,7 +11,7 @@ use std::{collections::BTreeMap, ops::ControlFlow};
 /// All records of one shard.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Memory {
-    /// In key order.
+    /// The records in key order.
     pub records: BTreeMap<Key, Record>,
 }
 
@@ -54,6 +54,6 @@ impl TreeView for Memory {
     }
 
     fn corrupt(&self, key: &[u8]) -> String {
-        format!("another kind of record than expected under {key:02x?}")
+        format!("unexpected record type at key {key:02x?}")
     }
 }

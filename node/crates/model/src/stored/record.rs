@@ -1,4 +1,5 @@
-//! Stored records, one variant for each kind of key. `proto/convert` encodes them; a new variant changes the format.
+//! Stored records, with one variant for each kind of key. `proto/convert` encodes them; a new variant changes the
+//! format.
 
 use crate::{
     Path, Representation, ResourceType, StatusCode, Timestamp, Trace, Value,
@@ -15,24 +16,24 @@ use bytes::Bytes;
 pub enum Record {
     /// A resource other than a contentInstance, including collections with attributes of their own.
     Resource(Resource),
-    /// The frequently changing state of a container, separate from its attributes, so that a new instance rewrites only
-    /// this.
+    /// The frequently changing state of a container. It is separate from the attributes, so that a new instance does
+    /// not rewrite them.
     Instances(InstancesState),
     /// A contentInstance.
     Instance(Instance),
     /// The sequence of an instance with a client-chosen id, or another number or index entry.
     Pointer(u64),
-    /// An undelivered notify, or a message to another subtree.
+    /// An undelivered notification, or a message to another subtree.
     Outbox(OutboxEntry),
-    /// The recorded answer to a request (an encoded `ResponsePrimitive`; this crate does not know the encoding).
+    /// The stored response to a request: an encoded `ResponsePrimitive`, which is opaque to this crate.
     Reply(Bytes),
     /// The state of a client session.
     Session {
-        /// The leader's time at its last request.
+        /// The leader's time at the session's last request.
         last_used: Timestamp,
         /// Replies below this sequence have been deleted.
         acked_below: u64,
-        /// The highest sequence applied; a higher one needs no look-up in the reply table.
+        /// The highest applied sequence. A higher sequence needs no lookup in the reply table.
         highest: u64,
     },
     /// An entry of the expiry index; the time is in the key.
@@ -42,7 +43,7 @@ pub enum Record {
     },
     /// The announcements of a resource.
     Announced(AnnouncementRecord),
-    /// A member of a root collection, for its listing.
+    /// A member of a root collection, used to list the collection.
     Listed {
         /// The slot of the member, for splits.
         slot: Slot,
@@ -51,39 +52,39 @@ pub enum Record {
     Channel(ChannelState),
     /// A message in a channel's queue.
     Queued(QueuedMessage),
-    /// A deferred request.
+    /// An asynchronous request.
     Deferred(DeferredRequest),
-    /// Totals of deferred requests.
+    /// Totals of asynchronous requests.
     Kept(RequestTotals),
-    /// A name of oneM2M below CSEBase.
+    /// The reservation of a oneM2M name below CSEBase.
     Claim(NameClaim),
 }
 
-/// The claim on a name below CSEBase.
+/// The reservation of a name below CSEBase.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NameClaim {
-    /// The resource that has the name, or is about to.
+    /// The resource that has the name or is being created with it.
     pub holder: Path,
-    /// Tells this claim from earlier and later ones; the holder stores it, too.
+    /// Distinguishes this reservation from earlier and later ones. The holder also stores the token.
     pub token: u64,
-    /// Time of the claim.
+    /// Time of the reservation.
     pub at: Timestamp,
 }
 
-/// A resource with its bookkeeping.
+/// A resource with its internal metadata.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Resource {
-    /// Its path.
+    /// The resource's path.
     pub path: Path,
-    /// Attributes as stored; references and lists of members are added when the resource is represented.
+    /// The stored attributes. References and member lists are added when the resource is retrieved.
     pub representation: Representation,
-    /// The requestingEntity that created it, normalised. Needed for default access rights and subscriptions.
+    /// The normalized requestingEntity that created the resource. Needed for default access rights and subscriptions.
     pub creator: String,
     /// Incremented with every change; part of the eTag.
     pub version: u64,
     /// Number of subscriptions directly on this resource.
     pub subscriptions: u32,
-    /// For a subscription: media type of representations in its notifies.
+    /// For a subscription: the media type of representations in its notifications.
     pub notify_media: NotifyMedia,
 }
 
@@ -93,32 +94,32 @@ pub struct Resource {
 pub struct InstancesState {
     pub count: u64,
     pub bytes: u64,
-    /// Sequence of the next instance; sequences are creation order and never reused.
+    /// Sequence of the next instance. Sequences follow creation order and are never reused.
     pub next: u64,
-    /// Sequence of the oldest kept instance, if any.
+    /// Sequence of the oldest stored instance, if any.
     pub oldest: u64,
-    /// Sequence of the newest kept instance, if any.
+    /// Sequence of the newest stored instance, if any.
     pub latest: u64,
     pub creation_time: Timestamp,
     pub last_modified_time: Timestamp,
     pub version: u64,
     /// Number of subscriptions on contentInstances.
     pub subscriptions: u32,
-    /// Time of the newest reading that is on time (`late`). `None` while no instance has readings with times of their own.
+    /// Time of the newest on-time reading (`late`). `None` while no instance has readings with their own timestamps.
     pub newest_reading: Option<Timestamp>,
-    /// The groups in which there may be late instances.
+    /// The groups that may contain late instances.
     pub late: LateGroups,
 }
 
 impl InstancesState {
-    /// Records a change. lastModifiedTime never goes back, so that it is not earlier than any instance: the newest one may
-    /// be ahead of the clock.
+    /// Records a change. lastModifiedTime never decreases, so it is never earlier than an instance, even if the newest
+    /// instance is ahead of the clock.
     pub(crate) fn change(&mut self, at: Timestamp) {
         self.last_modified_time = self.last_modified_time.max(at);
         self.version += 1;
     }
 
-    /// Forgets the places of the removed instances if there are no others.
+    /// Resets the instance positions and the reading state if the container is empty.
     pub(crate) fn reset_if_empty(&mut self) {
         if self.count == 0 {
             (self.oldest, self.latest) = (0, 0);
@@ -134,7 +135,7 @@ pub struct ChannelState {
     pub next: u64,
     /// Number of messages.
     pub waiting: u64,
-    /// Approximate size in octets.
+    /// Approximate size in bytes.
     pub octets: u64,
 }
 
@@ -143,7 +144,7 @@ pub struct ChannelState {
 pub struct QueueLimits {
     /// Maximum number of messages.
     pub entries_max: u64,
-    /// Approximate maximum size of all messages in octets; a single message may be larger.
+    /// Approximate maximum total size of the messages in bytes. A single message may be larger.
     pub octets_max: u64,
 }
 
@@ -169,23 +170,24 @@ pub struct Instance {
     pub content_types: Vec<String>,
     pub content_size: u64,
     pub content: Content,
-    /// The times of its readings, if they are their own.
+    /// The time span of the readings, if they have their own timestamps.
     pub span: Option<MeasuredSpan>,
-    /// Set if it is late (`late`): the newest reading on time when it arrived.
+    /// For a late instance (`late`): the time of the newest on-time reading when the instance arrived.
     pub behind: Option<Timestamp>,
-    /// True if later subscribers of MQTT get it as long as it is the newest one.
+    /// True for an MQTT retained message, which new subscribers receive while it is the newest instance.
     pub is_retained: bool,
-    /// Attributes that only oneM2M has; most instances have none.
+    /// oneM2M-only attributes. Most instances have none.
     pub extras: Vec<(&'static str, Value)>,
 }
 
 impl Instance {
-    /// Returns the times at which its readings count.
+    /// Returns the time span of the readings, which defaults to the creation time.
     pub fn measured(&self) -> MeasuredSpan {
         self.span.unwrap_or(MeasuredSpan::at(self.creation_time))
     }
 
-    /// Returns the time of the newest reading on time, up to this instance. It never decreases from one to the next.
+    /// Returns the time of the newest on-time reading up to this instance. The value never decreases from one instance
+    /// to the next.
     pub fn newest_reading(&self) -> Timestamp {
         self.behind.unwrap_or(self.measured().last)
     }
@@ -215,13 +217,14 @@ pub fn instance_sequence(id: &str) -> Option<u64> {
 /// An undelivered message.
 #[derive(Clone, PartialEq, Debug)]
 pub struct OutboxEntry {
-    /// The path of the subscription; for `CollectionChanged` of the collection, for `Announce` of the original.
+    /// The path of the subscription. For `CollectionChanged`, the collection's path; for `Announce`, the original
+    /// resource's.
     pub queue: Path,
-    /// Dense; the first one of a queue is derived from the time.
+    /// Position in the queue. Sequences have no gaps, and a queue's first sequence is derived from the time.
     pub sequence: u64,
-    /// Time at which its cause was applied.
+    /// Time at which the command that caused the entry was applied.
     pub at: Timestamp,
-    /// The trace step that caused it.
+    /// The trace span that caused the entry.
     pub trace: Option<Trace>,
     /// The message to deliver.
     pub message: Message,
@@ -231,59 +234,60 @@ pub struct OutboxEntry {
 #[derive(Clone, PartialEq, Debug)]
 #[allow(clippy::large_enum_variant)]
 pub enum Message {
-    /// A notify to a subscriber.
+    /// A notification to a subscriber.
     Notify {
         /// The URI to notify.
         contact: String,
-        /// The subscriber, on whose behalf a contact inside the SCL is written to, even if the subscription has ended.
-        /// If the SCL wrote in its own name, anyone who can subscribe could write anywhere. `None` in entries of an
-        /// earlier version.
+        /// The subscriber, on whose behalf the notification is written to a contact inside this SCL, even after the
+        /// subscription has ended. If the SCL wrote with its own identity, anyone who can subscribe could write
+        /// anywhere. `None` in entries from an earlier version.
         creator: Option<String>,
         /// Media type of representations.
         media: NotifyMedia,
-        /// Length of the chain of notifies that led to this one.
+        /// Length of the chain of notifications that led to this one.
         hops: u32,
-        /// The content of the notify.
+        /// The content of the notification.
         notification: Notification,
     },
-    /// Tells sclBase's subtree that a child of this root collection was created or deleted.
+    /// Informs sclBase's subtree that a child of this root collection was created or deleted.
     CollectionChanged {
         /// The collection.
         collection: &'static str,
     },
-    /// The announcements of the resource at the queue's path differ from its announceTo. The entry has no other
-    /// content, so one is enough however often announceTo changes.
+    /// The announcements of the resource at the queue's path differ from its announceTo. The entry carries no data, so
+    /// one entry covers any number of changes to announceTo.
     Announce,
-    /// Carries out an accepted request; the queue is its place (`deferred`).
+    /// Executes an asynchronous request. The queue is the request's path (`deferred`).
     CarryOut {
-        /// The encoded request; this crate does not know the encoding.
+        /// The encoded request, which is opaque to this crate.
         request: Bytes,
     },
-    /// Sends the answer to such a request to its contact.
+    /// Sends the response to an asynchronous request to its contact.
     Answer,
-    /// Tells a dependent that an accessRight, or a holder that it names, has changed (`dependent`).
+    /// Informs a dependent shard that an accessRight, or one of its holders, has changed (`dependent`).
     RightChanged,
-    /// A notification of oneM2M.
+    /// A oneM2M notification.
     Event(Event),
-    /// Like `CollectionChanged`, with the child: subscriptions of oneM2M to CSEBase want it, and its name may have to be freed.
+    /// Like `CollectionChanged`, but includes the child. oneM2M subscriptions to CSEBase need the child, and its name
+    /// reservation may have to be released.
     MemberChanged {
         /// The collection.
         collection: &'static str,
-        /// True if it was created, false if it was deleted.
+        /// True if the child was created, false if it was deleted.
         is_created: bool,
-        /// Its view.
+        /// The child's view.
         member: Representation,
     },
 }
 
-/// A notification of oneM2M for one target.
+/// A oneM2M notification for one target.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Event {
     /// A URL, or the address of an application.
     pub target: String,
     /// The creator of the subscription.
     pub subscriber: String,
-    /// The address of the subscription, and how it wants to be notified.
+    /// The subscription's address and notification settings.
     pub subscription: Representation,
     /// The kind of event.
     pub kind: EventKind,
@@ -300,9 +304,9 @@ pub enum EventKind {
     End = 0,
     /// The subscribed-to resource was updated.
     Updated = 1,
-    /// It was deleted.
+    /// The subscribed-to resource was deleted.
     Deleted = 2,
-    /// It has a new child.
+    /// A child was created.
     ChildCreated = 3,
     /// A child was deleted.
     ChildDeleted = 4,
@@ -315,7 +319,7 @@ impl EventKind {
         [End, Updated, Deleted, ChildCreated, ChildDeleted].into_iter().find(|kind| kind.number() == number)
     }
 
-    /// Returns its number, which is stored.
+    /// Returns the number under which the kind is stored.
     pub fn number(self) -> u32 {
         self as u32
     }
@@ -324,15 +328,15 @@ impl EventKind {
 /// The resource of an event.
 #[derive(Clone, PartialEq, Debug)]
 pub enum EventResource {
-    /// The event has none, or it is gone.
+    /// The event has no resource, or the resource no longer exists.
     None,
-    /// Its view at the time of the event.
+    /// The resource's view at the time of the event.
     View(Representation),
     /// An instance, which is read when the event is sent.
     Stored(Path),
 }
 
-/// The content of a notify.
+/// The content of a notification.
 #[derive(Clone, PartialEq, Debug)]
 #[allow(clippy::large_enum_variant)]
 pub enum Notification {
@@ -342,53 +346,54 @@ pub enum Notification {
     Attribute {
         /// The element's name.
         name: String,
-        /// Its value.
+        /// The element's value.
         value: Value,
     },
-    /// A new instance in a contentInstances collection; the courier may combine several into one notify.
+    /// A new instance in a contentInstances collection. The dispatcher may combine several into one notification.
     Instance(Instance),
     /// A new instance without its content, for metaDataOnly.
     MetaData(Instance),
-    /// New instances by their sequences, read when the notify is created (`query::told`); instances deleted by then are
-    /// left out. At most as many as one notify carries.
+    /// References to new instances, which are read when the notification is built (`query::resolve_references`).
+    /// Instances that have been deleted by then are omitted. An entry has at most as many instances as fit into one
+    /// notification.
     Stored {
-        /// In order.
+        /// The instances' sequences, in order.
         sequences: Vec<u64>,
-        /// Octets of the instances' contents.
+        /// Total size of the instances' contents in bytes.
         octets: u64,
     },
-    /// The first notify for a contentInstances collection. Its instances are chosen when the notify is created: the
-    /// newest up to this sequence that match the criteria and fit into one notify.
+    /// The first notification for a contentInstances collection. Its instances are selected when the notification is
+    /// built: the newest ones up to `up_to` that match the criteria and fit into one notification.
     Present {
         /// Sequence of the newest instance when the subscription was created.
         up_to: u64,
     },
-    /// A collection changed. Its members are listed when the notify is created (`query::told`), so the cost of queueing
-    /// does not depend on their number.
+    /// A collection changed. Its members are listed when the notification is built (`query::resolve_references`), so
+    /// the cost of queuing does not depend on their number.
     Collection,
-    /// A notify from a member of a group, to be sent on with others.
+    /// A notification from a group member, to be forwarded in a batch.
     Member {
-        /// The notify as received, completed with requestingEntity and contact.
+        /// The notify element as received, with requestingEntity and contact added.
         notify: Struct,
-        /// Octets of all earlier notifies of this queue.
+        /// Total size in bytes of all earlier notifications in this queue.
         octets_before: u64,
     },
-    /// For noRepresentation: says only that there was a change.
+    /// For noRepresentation: reports only that a change occurred.
     Bare,
-    /// The last notify of a subscription.
+    /// The last notification of a subscription.
     Final(StatusCode),
-    /// The last notify of a subscription that expired and has a timeoutReason, which replaces the errorInfo.
+    /// The last notification of an expired subscription that has a timeoutReason, which replaces the errorInfo.
     TimedOut(String),
 }
 
 /// The record of a resource's announcements.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AnnouncementRecord {
-    /// The type of the original, which may be gone.
+    /// The type of the original resource, which may have been deleted.
     pub resource_type: ResourceType,
-    /// The creator of the original: its requestingEntity.
+    /// The requestingEntity that created the original resource.
     pub entity: String,
-    /// One for each SCL, in the order in which the SCLs were added.
+    /// One announcement for each SCL, in the order in which the SCLs were added.
     pub at: Vec<Announcement>,
 }
 
@@ -397,69 +402,69 @@ pub struct AnnouncementRecord {
 pub struct Announcement {
     /// The id of the SCL.
     pub scl: String,
-    /// The existing announcement. `None`: a CREATE may have been sent, its outcome is unknown.
+    /// The existing announcement. `None` if a CREATE may have been sent and its outcome is unknown.
     pub stands: Option<LiveAnnouncement>,
 }
 
 /// An announcement that exists.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LiveAnnouncement {
-    /// resourceURI from the SCL's answer, made absolute.
+    /// The resourceURI from the SCL's response, made absolute.
     pub uri: String,
-    /// [`digest`](crate::announce::digest) of the representation sent last; 0: unknown.
+    /// [`digest`](crate::announce::digest) of the last representation sent, or 0 if unknown.
     pub digest: u64,
-    /// The expirationTime sent last.
+    /// The last expirationTime sent.
     pub expiration: Option<Timestamp>,
 }
 
-/// An accepted request.
+/// An accepted asynchronous request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DeferredRequest {
     /// requestingEntity.
     pub entity: String,
     /// Time of acceptance.
     pub at: Timestamp,
-    /// Its number within its shard.
+    /// The request's number within its shard.
     pub number: u64,
     /// See [`Deferral::digest`](crate::deferred::Deferral::digest).
     pub digest: u64,
     /// contactURI.
     pub contact: Option<String>,
-    /// Media type of an answer to the contact.
+    /// Media type of the response that is sent to the contact.
     pub media: NotifyMedia,
-    /// Time for which the answer is kept once it no longer waits to be sent, milliseconds.
+    /// Retention time of the response in milliseconds, counted from when it no longer waits for delivery.
     pub lifetime_ms: u64,
     /// See [`Deferral::keep_until`](crate::deferred::Deferral::keep_until).
     pub keep_until: Option<Timestamp>,
-    /// Set if another SCL must answer.
+    /// Set if the request must be forwarded to another SCL.
     pub forwarding: Option<ForwardingTerms>,
-    /// Size of the request, or of the answer once there is one.
+    /// Size in bytes of the request, or of the response once there is one.
     pub octets: u64,
-    /// The encoded `ResponsePrimitive`; this crate does not know the encoding. `None`: there is no answer yet.
+    /// The encoded `ResponsePrimitive`, which is opaque to this crate. `None` until there is a response.
     pub answer: Option<Bytes>,
-    /// Time at which it is forgotten; `None` until that is known.
+    /// Time at which the record is deleted; `None` until that time is known.
     pub expires: Option<Timestamp>,
     /// See [`OneM2mRequest::note`](crate::onem2m_request::OneM2mRequest::note); empty for ETSI M2M.
     pub note: Bytes,
 }
 
-/// The data that a stored request has in addition to that of every deferred request.
+/// The additional data of a store-and-forward request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ForwardingTerms {
-    /// The SCL that must answer ([`next_scl`](crate::saf::next_scl)).
+    /// The SCL to which the request is forwarded ([`next_scl`](crate::saf::next_scl)).
     pub target: String,
-    /// Its category.
+    /// The request category.
     pub rcat: Rcat,
     /// The deadline computed from TRPDT.
     pub deadline: Timestamp,
 }
 
-/// Totals of the kept requests.
+/// Totals of the stored asynchronous requests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct RequestTotals {
-    /// Number of requests, with and without an answer.
+    /// Number of requests, with or without a response.
     pub entries: u64,
-    /// Octets of requests and answers.
+    /// Total size of the requests and responses in bytes.
     pub octets: u64,
     /// In the totals of a shard: the number of the next request.
     pub next: u64,

@@ -11,7 +11,7 @@ use crate::{
 };
 use std::ops::ControlFlow;
 
-/// The tree as one shard sees it.
+/// One shard's view of the tree.
 #[derive(Clone, Copy)]
 pub struct Tree<'a, V> {
     /// The stored records.
@@ -20,24 +20,24 @@ pub struct Tree<'a, V> {
     pub scl: &'a Scl,
 }
 
-/// Members of a collection, in the order of their names.
+/// Members of a collection, in name order.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Members {
     /// Type and reference of each member.
     pub members: Vec<Member>,
-    /// True if there may be further members after the last of these.
+    /// True if more members may follow.
     pub more: bool,
 }
 
-/// The type of a member, and its reference as lists show it.
+/// A member's type, and the reference that appears in listings.
 pub type Member = (ResourceType, NamedReference);
 
-/// Limits for one read of members.
+/// Limits for one page of members.
 #[derive(Clone, Copy, Debug)]
 pub struct PageLimits {
     /// Maximum number of members.
     pub members: usize,
-    /// Maximum number of octets of names and addresses; a single member never has that many.
+    /// Maximum total size of names and addresses in bytes. A single member never reaches this limit.
     pub bytes: usize,
 }
 
@@ -67,7 +67,7 @@ impl<'a, V: TreeView> Tree<'a, V> {
         }
     }
 
-    /// Returns what `read` makes of [`Tree::resource`], which is not copied for that.
+    /// Applies `read` to the result of [`Tree::resource`] without copying the resource.
     pub(crate) fn inspect<T>(
         &self,
         path: &Path,
@@ -115,8 +115,8 @@ impl<'a, V: TreeView> Tree<'a, V> {
         corrupt.map_or(Ok(first), Err)
     }
 
-    /// Returns the sequence of the first instance in `from..to` that `is_before` rejects, or `to` if there is none. Found by
-    /// binary search, so all that it accepts must come first.
+    /// Returns the sequence of the first instance in `from..to` for which `is_before` is false, or `to` if there is
+    /// none. Uses binary search, so all instances for which `is_before` is true must come first.
     pub fn first_instance_not(
         &self,
         container: &Path,
@@ -128,7 +128,7 @@ impl<'a, V: TreeView> Tree<'a, V> {
         let mut found = to;
         while low < high {
             let middle = low + (high - low) / 2;
-            // In place of a deleted instance the next existing one is compared.
+            // If the instance at `middle` was deleted, compare the next existing instance.
             match self.next_instance(container, middle, high)? {
                 Some(instance) if is_before(&instance) => low = instance.sequence + 1,
                 Some(instance) => (found, high) = (instance.sequence, middle),
@@ -153,7 +153,7 @@ impl<'a, V: TreeView> Tree<'a, V> {
         pointer(self.view, key)
     }
 
-    /// Returns the resources directly below a collection of this subtree, in order of their names.
+    /// Returns the direct children of a collection in this subtree, in name order.
     pub fn children(&self, collection: &Path) -> Result<Vec<Resource>, V::Error> {
         let mut resources = Vec::new();
         let mut corrupt = None;
@@ -170,8 +170,8 @@ impl<'a, V: TreeView> Tree<'a, V> {
         corrupt.map_or(Ok(resources), Err)
     }
 
-    /// Returns members of a collection in this subtree as lists show them, after `after` and within `limits`. The members
-    /// of root collections are in all shards and are not returned here.
+    /// Lists the members of a collection in this subtree, starting after `after` and within `limits`. Returns nothing
+    /// for root collections, whose members are spread over all shards.
     pub fn members(
         &self,
         collection: &Path,

@@ -1,5 +1,5 @@
-//! The view that `apply` and `query` read through (an in-memory map in tests, overlay and sled on a replica), and the
-//! changes that `apply` returns.
+//! The view through which `apply` and `query` read (an in-memory map in tests, the overlay and sled on a replica), and
+//! the changes that `apply` returns.
 
 use crate::{
     key::{Key, Range},
@@ -9,13 +9,13 @@ use std::ops::ControlFlow;
 
 /// A consistent view of one shard's state, which does not change while it is borrowed.
 pub trait TreeView {
-    /// The reason why this replica could not read its own state. It must stop serving.
+    /// The error when this replica cannot read its own state. The replica must then stop serving.
     type Error: std::fmt::Debug;
 
     /// Returns the record under a key.
     fn get(&self, key: &Key) -> Result<Option<Record>, Self::Error>;
 
-    /// Returns what `read` makes of the record under a key. A view that has the record in memory need not copy it.
+    /// Applies `read` to the record under a key. A view that has the record in memory can avoid copying it.
     fn inspect<T>(&self, key: &Key, read: impl FnOnce(Option<&Record>) -> T) -> Result<T, Self::Error>
     where
         Self: Sized,
@@ -42,10 +42,10 @@ pub trait TreeView {
 
 /// A change of one key.
 #[derive(Clone, PartialEq, Debug)]
-#[allow(clippy::large_enum_variant)] // Nearly all are puts.
+#[allow(clippy::large_enum_variant)] // Nearly all changes are puts.
 pub enum Change {
-    /// Writes a record. `new`: the key was never used before, so an overlay may drop the record without a trace if it
-    /// is deleted before it reaches the storage below.
+    /// Writes a record. If `new` is set and the record is deleted before it is flushed, an overlay may drop it without
+    /// writing a tombstone.
     Put {
         /// The key.
         key: Key,

@@ -1,7 +1,7 @@
-//! The entries that wait in a queue of the outbox.
+//! Reads the pending entries of an outbox queue.
 //!
-//! Their sequences are dense, so single keys tell where a queue begins and how long it is. A search for its first entry
-//! would pass all the entries that were removed lately.
+//! Sequences have no gaps, so point lookups can determine a queue's start and length. A range scan for the first entry
+//! would have to skip all recently removed entries.
 
 use crate::{
     Path, TreeView,
@@ -35,7 +35,7 @@ pub fn entry<V: TreeView>(view: &V, queue: &Path, sequence: u64) -> Result<Optio
     }
 }
 
-/// Returns true if at least `count` entries wait.
+/// Returns true if at least `count` entries are pending.
 ///
 /// # Errors
 /// This replica cannot read its own state and must stop.
@@ -43,7 +43,7 @@ pub fn has<V: TreeView>(view: &V, queue: &Path, count: u64) -> Result<bool, V::E
     has_before(view, queue, next(view, queue)?, count)
 }
 
-/// Returns the sequences of the waiting entries.
+/// Returns the sequences of the pending entries.
 ///
 /// # Errors
 /// This replica cannot read its own state and must stop.
@@ -61,7 +61,7 @@ pub fn sequences<V: TreeView>(view: &V, queue: &Path) -> Result<Range<u64>, V::E
     Ok(next - length..next)
 }
 
-/// Returns the sequence of the next entry; 0 if the queue has no counter, and so no entries.
+/// Returns the sequence of the next entry, or 0 if the queue has no counter and therefore no entries.
 fn next<V: TreeView>(view: &V, queue: &Path) -> Result<u64, V::Error> {
     Ok(pointer(view, &Key::outbox_next(queue))?.unwrap_or(0))
 }
@@ -79,7 +79,7 @@ mod tests {
     use crate::{Timestamp, memory::Memory, outbox::Message};
 
     #[test]
-    fn the_waiting_entries_are_found_by_single_keys() {
+    fn pending_entries_are_found_by_point_lookups() {
         let queue = Path::parse("containers/c/contentInstances/subscriptions/s").unwrap();
         for length in [0, 1, 2, 3, 4, 5, 63, 64, 65, 1_000] {
             for first in [1, 7, 1 << 40] {

@@ -1,4 +1,4 @@
-//! Names and values of a command: its execReqArgs and its execResult.
+//! The name-value pairs of a management command: execReqArgs and execResult.
 
 use crate::{
     Value,
@@ -22,17 +22,17 @@ pub fn pairs(list: Option<&Value>) -> impl Iterator<Item = (&str, &str)> {
     })
 }
 
-/// Returns execReqArgs.
+/// Builds an execReqArgs value.
 pub fn arguments(pairs: impl IntoIterator<Item = (String, String)>) -> Value {
     list(("ExecReqArgsList", "execReqArg", "ExecReqArg"), pairs)
 }
 
-/// Returns an execResult.
+/// Builds an execResult value.
 pub fn results(pairs: impl IntoIterator<Item = (String, String)>) -> Value {
     list(("ExecResultList", "execResultItem", "ExecResultItem"), pairs)
 }
 
-/// Returns a list with these names of its type, of its items, and of their type.
+/// Builds a list, given the names of the list type, the item field and the item type.
 fn list(
     (list, field, item): (&'static str, &'static str, &'static str),
     pairs: impl IntoIterator<Item = (String, String)>,

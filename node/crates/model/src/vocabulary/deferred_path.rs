@@ -1,4 +1,4 @@
-//! Paths of deferred requests and of their answers, which no resource can have ([`crate::deferred`]).
+//! Paths of asynchronous requests and their responses ([`crate::deferred`]). They cannot collide with resource paths.
 
 use crate::{Entity, Path, SubtreeRoot};
 use xxhash_rust::xxh3::xxh3_128;
@@ -7,7 +7,7 @@ const COLLECTION: &str = "applications";
 const ACCEPTED: &str = "accepted";
 const ANSWERED: &str = "answered";
 
-/// Returns the subtree that holds an entity's deferred requests.
+/// Returns the subtree that holds an entity's asynchronous requests.
 pub fn home(entity: &Entity) -> SubtreeRoot {
     SubtreeRoot::Named {
         collection: COLLECTION,
@@ -15,32 +15,32 @@ pub fn home(entity: &Entity) -> SubtreeRoot {
     }
 }
 
-/// Returns the path at which a request waits to be carried out, and its answer to be fetched.
+/// Returns the path at which a request is stored until it is executed, and its response until it is fetched.
 pub fn place(entity: &Entity, correlation_id: &str) -> Path {
     home(entity).path().child(ACCEPTED).child(correlation_id)
 }
 
-/// Returns the queue for the answer that is to be sent to the contact.
+/// Returns the queue for the response that is sent to the contact.
 pub fn answers(place: &Path) -> Option<Path> {
     beside(place, ACCEPTED, ANSWERED)
 }
 
-/// Returns the place of another request of the same entity.
+/// Returns the path of another request of the same entity.
 pub fn neighbour(place: &Path, correlation_id: &str) -> Path {
     place.subtree().path().child(ACCEPTED).child(correlation_id)
 }
 
-/// Returns the place that such an answer queue belongs to.
+/// Returns the path of the request that a response queue belongs to.
 pub fn answered(queue: &Path) -> Option<Path> {
     beside(queue, ANSWERED, ACCEPTED)
 }
 
-/// Returns true if a path is a [`place`].
+/// Returns true for the path of an asynchronous request ([`place`]).
 pub fn is_place(path: &Path) -> bool {
     beside(path, ACCEPTED, ANSWERED).is_some()
 }
 
-/// Returns the correlationID of a place.
+/// Returns the correlationID in a request's path.
 pub fn correlation_id(place: &Path) -> &str {
     place.name().unwrap_or_default()
 }
@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_place_belongs_to_its_entity_and_no_resource_can_stand_there() {
+    fn a_request_path_belongs_to_its_entity_and_cannot_be_a_resource() {
         let one = Entity("/m2m/applications/a".into());
         let other = Entity("/m2m/applications/b".into());
         let place_of_one = place(&one, "9/../x");

@@ -6,8 +6,8 @@ use crate::{
 };
 use std::borrow::Cow;
 
-/// A requestingEntity, holderRef or other absolute or local reference, normalised: an address of this SCL becomes
-/// its path (`/m2m/applications/a`), any other absolute URI is in its [`normal`] form.
+/// A normalized requestingEntity, holderRef or other reference. An address of this SCL is reduced to its path
+/// (`/m2m/applications/a`), and any other absolute URI is in its [`normal`] form.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Entity(pub String);
 
@@ -16,17 +16,17 @@ pub struct Entity(pub String);
 pub struct Scl {
     /// SCL-ID.
     pub id: String,
-    /// The path of sclBase, no trailing slash: `/m2m`.
+    /// The path of sclBase, without a trailing slash: `/m2m`.
     pub base: String,
-    /// The `host[:port]` values that mean this SCL. Empty: every authority does (the open mode of `dev`).
+    /// The `host[:port]` values that refer to this SCL. If empty, every authority matches (the open mode of `dev`).
     pub authorities: Vec<String>,
-    /// Time of the cluster's foundation: creationTime of sclBase and its collections.
+    /// Time at which the cluster was initialized, used as the creationTime of sclBase and its collections.
     pub founded_at: crate::Timestamp,
 }
 
 impl Scl {
-    /// Normalises a URI: `http://<one of ours>/m2m/x` and `/m2m/x` give `/m2m/x`, any other absolute URI its
-    /// [`normal`] form. Trailing slashes go.
+    /// Normalizes a URI. `http://<own authority>/m2m/x` and `/m2m/x` become `/m2m/x`, and any other absolute URI is
+    /// converted to its [`normal`] form. Trailing slashes are removed.
     pub fn normalise(&self, uri: &str) -> Entity {
         let uri = uri.trim().trim_end_matches('/');
         let path = match Uri::parse(uri) {
@@ -39,7 +39,8 @@ impl Scl {
         })
     }
 
-    /// Normalises the name of a requestingEntity or holder like [`Scl::normalise`]; a bare name is an application's.
+    /// Normalizes the name of a requestingEntity or holder like [`Scl::normalise`]. A bare name refers to an
+    /// application.
     pub fn entity(&self, name: &str) -> Entity {
         let bare = Some(name.trim()).filter(|name| !name.contains(['/', ':']));
         match bare.and_then(crate::Path::parse).as_ref().map(crate::Path::segments) {
@@ -50,14 +51,14 @@ impl Scl {
         }
     }
 
-    /// Returns true if `host[:port]` in a URI of this scheme means this SCL.
+    /// Returns true if `host[:port]` in a URI with this scheme refers to this SCL.
     pub fn is_ours(&self, scheme: &str, authority: &str) -> bool {
         let authority = normal_authority(scheme, authority);
         self.authorities.is_empty()
             || self.authorities.iter().any(|own| normal_authority(scheme, own) == authority)
     }
 
-    /// Returns the part of a path after sclBase, however its segments are escaped; `None` if the path is not below
+    /// Returns the part of a path after sclBase, regardless of percent-encoding; `None` if the path is not below
     /// sclBase.
     pub fn below_base<'a>(&self, path: &'a str) -> Option<&'a str> {
         let mut below = path;
@@ -75,16 +76,16 @@ impl Scl {
     /// Returns the path below sclBase of a local reference; `None` for a reference to another SCL.
     pub fn local_path(&self, uri: &str) -> Option<crate::Path> {
         let Entity(local) = self.normalise(uri);
-        // No absolute URI begins with a slash.
+        // An absolute URI never starts with a slash.
         local.starts_with('/').then(|| self.below_base(&local)).flatten().and_then(crate::Path::parse)
     }
 
-    /// Returns the address of a path as it is written into representations: `/m2m/applications/a`.
+    /// Returns the address of a path as it appears in representations: `/m2m/applications/a`.
     pub fn address(&self, path: &crate::Path) -> String {
         self.address_below(path, &[])
     }
 
-    /// Returns the address of what is some segments below a path.
+    /// Returns the address of a path with the segments of `below` appended.
     pub(crate) fn address_below(&self, path: &crate::Path, below: &[&str]) -> String {
         let segments = || path.segments().iter().map(String::as_str).chain(below.iter().copied());
         let length = self.base.len() + segments().map(|segment| 1 + segment.len()).sum::<usize>();
@@ -98,8 +99,8 @@ impl Scl {
     }
 }
 
-/// Returns the spelling of an absolute URI that is used for comparison: scheme and host in lower case, without the
-/// scheme's default port, without trailing slashes. Any other text is returned unchanged.
+/// Normalizes an absolute URI for comparison: converts the scheme and host to lower case, and removes the default port
+/// and trailing slashes. Other text only loses surrounding whitespace and trailing slashes.
 pub fn normal(uri: &str) -> Cow<'_, str> {
     let uri = uri.trim().trim_end_matches('/');
     let Some(Uri { scheme, authority, path, .. }) = Uri::parse(uri) else { return Cow::Borrowed(uri) };
@@ -110,8 +111,7 @@ pub fn normal(uri: &str) -> Cow<'_, str> {
     Cow::Owned(format!("{}://{authority_normal}{path}", scheme.to_ascii_lowercase()))
 }
 
-/// Returns the spelling of `host[:port]` that is used for comparison in URIs of this scheme. User information keeps its
-/// case.
+/// Normalizes `host[:port]` for comparison in URIs with this scheme. User information keeps its case.
 pub fn normal_authority<'a>(scheme: &str, authority: &'a str) -> Cow<'a, str> {
     let port = DEFAULT_PORTS.iter().find(|(of, _)| of.eq_ignore_ascii_case(scheme)).map(|(_, port)| *port);
     let without_port = match authority.rsplit_once(':') {
@@ -127,9 +127,9 @@ pub fn normal_authority<'a>(scheme: &str, authority: &'a str) -> Cow<'a, str> {
     }
 }
 
-/// Returns the canonical spelling of an entity: a local one as the SCL writes its addresses, any other normalised.
+/// Returns the canonical form of an entity: the SCL's own spelling of a local address, or the normalized URI.
 pub(crate) fn canonical(scl: &Scl, uri: &str) -> String {
-    // Nearly always it has that spelling already.
+    // Fast path: the URI is nearly always canonical already.
     if uri.strip_prefix(&scl.base).is_some_and(path::is_written) {
         return uri.to_owned();
     }
@@ -158,7 +158,7 @@ mod tests {
     use crate::fixture;
 
     #[test]
-    fn a_name_alone_is_an_applications() {
+    fn a_bare_name_refers_to_an_application() {
         let scl = fixture::scl();
         for (name, expected) in [
             ("meter", "/m2m/applications/meter"),
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entity_that_is_spelled_as_the_scl_writes_it_stays_so() {
+    fn entities_are_converted_to_their_canonical_form() {
         let scl = fixture::scl();
         for (entity, expected) in [
             ("/m2m", "/m2m"),
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_has_one_spelling_whatever_its_case_port_and_escapes() {
+    fn normalization_ignores_case_default_ports_and_escapes() {
         let mut scl = fixture::scl();
         scl.authorities =
             vec!["NSCL.example.net".to_owned(), "10.0.0.1:8080".to_owned(), "[::1]:80".to_owned()];

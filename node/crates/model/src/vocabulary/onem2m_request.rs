@@ -1,50 +1,51 @@
-//! The parameters that a request of oneM2M has beyond those of ETSI M2M (docs/decisions/0080).
+//! The oneM2M request parameters that ETSI M2M does not have (docs/decisions/0080).
 
 use bytes::Bytes;
 use std::net::IpAddr;
 
-/// The `info` of a PERMISSION_DENIED for an originator that holds some other permission on the target, and so may know that it
-/// exists. For all other originators `info` is empty.
+/// The `info` of a PERMISSION_DENIED response to an originator that has another permission on the target, and may
+/// therefore know that the target exists. For all other originators, `info` is empty.
 pub const LACKS_OPERATION: &str = "the originator has no permission for this operation";
 /// The `info` of an empty search result if the originator has no permission at all on the target of the search.
 pub const HIDDEN_TARGET: &str = "the originator has no permission on the target";
 
-/// The part of a request that only oneM2M has.
+/// The oneM2M-only part of a request.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct OneM2mRequest {
-    /// The question that the request asks.
+    /// The kind of request.
     pub purpose: Purpose,
-    /// The name below CSEBase by which the client knows the target. The edge remembers where names lead, so the target's
-    /// leader checks it.
+    /// The name below CSEBase by which the client addressed the target. The edge caches name resolutions, so the
+    /// target's leader verifies the name.
     pub root_name: Option<String>,
-    /// Names below the target. Only its leader knows in which collections they stand.
+    /// Names below the target. Only the target's leader knows which collections contain them.
     pub names: Vec<String>,
     /// Filter criteria of a search, as names and values.
     pub filter: Vec<(String, String)>,
     /// The client's address.
     pub source: Option<IpAddr>,
-    /// True if the originator has proved who it is.
+    /// True if the originator is authenticated.
     pub is_proved: bool,
-    /// Kept with a non-blocking request, for the edge that shows its result; this crate does not know the encoding.
+    /// Data that is stored with a non-blocking request for the edge that returns its result. It is opaque to this
+    /// crate.
     pub note: Bytes,
 }
 
-/// The question of a request. All but `Operation` and `Location` are always a RETRIEVE.
+/// The kind of a oneM2M request. All kinds except `Operation` and `Location` always use RETRIEVE.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Purpose {
-    /// The method, on the target.
+    /// Applies the method to the target.
     #[default]
     Operation,
-    /// The resources below the target that match the filter.
+    /// Finds the resources below the target that match the filter.
     Search,
-    /// Path and type of the target. As a RETRIEVE, it needs any permission on the target; with another method, it needs the
-    /// permission for that method, and changes nothing.
+    /// Returns the target's path and type. A RETRIEVE needs any permission on the target. Another method needs the
+    /// permission for that method, but changes nothing.
     Location,
-    /// The resource that has `root_name`. The target is the place of that name.
+    /// Finds the resource that has `root_name`. The target is the path of that name's reservation.
     Name,
-    /// The ways to reach an application, for an entity that may notify it.
+    /// Returns an application's points of access to an entity that may notify it.
     Contact,
-    /// The state of the non-blocking request with this correlationID.
+    /// Returns the state of the non-blocking request with this correlationID.
     Result,
 }
 

@@ -9,12 +9,13 @@ use std::{
 };
 use xxhash_rust::xxh3::xxh3_64;
 
-/// A path below sclBase: percent-decoded segments, none empty. The empty path is sclBase itself. A segment may contain
-/// a slash (`members/%2Fm2m%2Fx` names an entry by its value); the name of a resource may not. At most `SEGMENTS_MAX`
-/// segments of at most `SEGMENT_BYTES_MAX` octets.
+/// A path below sclBase, as non-empty, percent-decoded segments. The empty path is sclBase itself. A segment may
+/// contain a slash (`members/%2Fm2m%2Fx` addresses a list entry by its value), but a resource name may not. A path has
+/// at most `SEGMENTS_MAX` segments of at most `SEGMENT_BYTES_MAX` bytes each.
 #[derive(Clone, Default)]
 pub struct Path {
-    /// Shared, because every stored resource and many messages hold copies. A path shares them with its ancestors, too.
+    /// The segments. They are shared because every stored resource and many messages hold a copy of a path. A path also
+    /// shares them with its ancestors.
     shared: Arc<Vec<String>>,
     /// Number of the shared segments that belong to this path.
     length: usize,
@@ -54,14 +55,14 @@ impl fmt::Debug for Path {
 
 /// Maximum number of segments of a path.
 pub const SEGMENTS_MAX: usize = 64;
-/// Maximum number of octets of one segment.
+/// Maximum length of a segment in bytes.
 pub const SEGMENT_BYTES_MAX: usize = 256;
 
 /// The unit of ownership: sclBase with its collections, or a named child of one of its collections.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum SubtreeRoot {
-    /// sclBase, its collections and the subscriptions on these (`subscriptions/<s>`, `applications/subscriptions/<s>`):
-    /// a subscription belongs to the subtree of what it watches.
+    /// sclBase, its collections, and their subscriptions (`subscriptions/<s>`, `applications/subscriptions/<s>`). A
+    /// subscription belongs to the subtree of its subscribed-to resource.
     SclBase,
     /// `<collection>/<name>`, a named child of a root collection.
     Named {
@@ -72,15 +73,15 @@ pub enum SubtreeRoot {
     },
 }
 
-/// The stable 64-bit position of a subtree; shards own contiguous ranges of these.
+/// The stable 64-bit hash of a subtree's name. Each shard owns a contiguous range of slots.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Slot(pub u64);
 
-/// The number of a Raft group. 0 is the directory; shards count from 1.
+/// The number of a Raft group. Group 0 is the metadata group, and shards are numbered from 1.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ShardId(pub u64);
 
-/// The collections of sclBase whose named children are subtrees of their own.
+/// The collections of sclBase whose named children are separate subtrees.
 pub const ROOT_COLLECTIONS: [&str; 5] = ["scls", "applications", "containers", "groups", "accessRights"];
 
 /// The types of the root collections, in the same order.
@@ -117,7 +118,7 @@ impl Path {
         (segments.len() <= SEGMENTS_MAX).then(|| Path::from_segments(segments))
     }
 
-    /// Creates a path from decoded segments without checking them; they must come from a path that was parsed before.
+    /// Creates a path from decoded segments without validating them. The segments must come from a parsed path.
     pub fn from_segments(segments: Vec<String>) -> Path {
         Path { length: segments.len(), shared: Arc::new(segments) }
     }
@@ -132,14 +133,14 @@ impl Path {
         &self.shared[..self.length]
     }
 
-    /// Returns the decoded segments; copies them only if others have the path, too.
+    /// Returns the decoded segments, copying them only if they are shared.
     pub fn into_segments(self) -> Vec<String> {
         let mut segments = Arc::unwrap_or_clone(self.shared);
         segments.truncate(self.length);
         segments
     }
 
-    /// Returns the path one segment down. The segment must be decoded.
+    /// Returns the path of a child. The segment must already be decoded.
     pub fn child(&self, segment: impl Into<String>) -> Path {
         let mut segments = Vec::with_capacity(self.segments().len() + 1);
         segments.extend_from_slice(self.segments());
@@ -147,7 +148,7 @@ impl Path {
         Path::from_segments(segments)
     }
 
-    /// Returns the path one segment up; `None` for sclBase.
+    /// Returns the parent path; `None` for sclBase.
     pub fn parent(&self) -> Option<Path> {
         Some(Path { length: self.length.checked_sub(1)?, shared: Arc::clone(&self.shared) })
     }
@@ -188,7 +189,7 @@ impl Path {
         is_name.then_some((ROOT_COLLECTIONS[at], name.as_str()))
     }
 
-    /// Returns true if subtrees of other slots are below this path: for sclBase and its collections.
+    /// Returns true for sclBase and its root collections, which have subtrees of other slots below them.
     pub fn holds_subtrees(&self) -> bool {
         self.segments().is_empty() || self.root_collection().is_some()
     }
@@ -201,7 +202,7 @@ impl Path {
 }
 
 impl fmt::Display for Path {
-    /// Writes `/applications/a%20b`; nothing for sclBase. With the path of sclBase in front it is an address.
+    /// Writes `/applications/a%20b`, or nothing for sclBase. Prefixing the path of sclBase gives an address.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut encoded = String::new();
         for segment in self.segments().iter() {
@@ -213,8 +214,8 @@ impl fmt::Display for Path {
 }
 
 impl SubtreeRoot {
-    /// Returns `stable_hash64("<collection>/<name>")`, xxh3 with seed 0; for sclBase the hash of the empty string.
-    /// Never changes.
+    /// Returns `stable_hash64("<collection>/<name>")`, which is xxh3 with seed 0. For sclBase, returns the hash of the
+    /// empty string. The result must never change.
     pub fn slot(&self) -> Slot {
         slot_of(match self {
             SubtreeRoot::SclBase => None,
@@ -233,7 +234,7 @@ impl SubtreeRoot {
     }
 }
 
-/// Decodes the escapes of a segment; `None` if they are invalid or the segment is not allowed.
+/// Percent-decodes a segment; `None` if an escape is invalid or the segment is not allowed.
 pub(crate) fn decode_segment(text: &str) -> Option<String> {
     let mut out = Vec::with_capacity(text.len());
     let mut bytes = text.bytes();
@@ -259,7 +260,7 @@ fn is_sound(segment: &str) -> bool {
         && !segment.chars().any(char::is_control)
 }
 
-/// Computes a slot. The bytes are hashed in place, as every key of a subtree begins with the slot.
+/// Computes a slot. The name is assembled on the stack, because every key of a subtree needs the slot.
 fn slot_of(root: Option<(&str, &str)>) -> Slot {
     const BUFFER: usize = 32 + SEGMENT_BYTES_MAX;
     let Some((collection, name)) = root else { return Slot(xxh3_64(b"")) };
@@ -277,7 +278,8 @@ fn slot_of(root: Option<(&str, &str)>) -> Slot {
     Slot(xxh3_64(&buffer[..at]))
 }
 
-/// Appends a segment with its escapes. Runs of plain characters are written at once, because every answer contains addresses.
+/// Appends a percent-encoded segment. Runs of unescaped characters are copied in one step, because every response
+/// contains addresses.
 pub(crate) fn push_encoded(segment: &str, out: &mut String) {
     let mut rest = segment;
     while let Some(at) = rest.bytes().position(|byte| !is_plain(byte)) {
@@ -294,7 +296,7 @@ pub(crate) fn push_encoded(segment: &str, out: &mut String) {
     out.push_str(rest);
 }
 
-/// Returns true if a text below sclBase is spelled as the SCL writes it: parsing it and writing it again changes nothing.
+/// Returns true if a path below sclBase is in canonical form: parsing and formatting it would change nothing.
 pub(crate) fn is_written(below: &str) -> bool {
     let is_segment = |segment: &str| is_sound(segment) && segment.bytes().all(is_plain);
     match below.strip_prefix('/') {
@@ -315,25 +317,25 @@ mod tests {
 
     #[track_caller]
     fn check(path: &str, owner: &str) {
-        assert_eq!(Path::parse(path).expect("a sound path").subtree().path().to_string(), owner, "{path}");
+        assert_eq!(Path::parse(path).expect("a valid path").subtree().path().to_string(), owner, "{path}");
     }
 
     #[test]
-    fn an_address_escapes_what_a_segment_cannot_hold() {
+    fn an_address_percent_encodes_reserved_characters() {
         let path = Path::from_segments(vec!["containers".to_owned(), "a b\u{e9}%/c".to_owned()]);
         assert_eq!(path.to_string(), "/containers/a%20b%C3%A9%25%2Fc");
     }
 
     #[test]
     fn a_slot_is_the_same_by_path_and_by_root_and_never_changes() {
-        let path = Path::parse("/applications/meter/containers/data").expect("a sound path");
+        let path = Path::parse("/applications/meter/containers/data").expect("a valid path");
         assert_eq!(path.slot(), path.subtree().slot());
         assert_eq!(path.slot(), Slot(xxh3_64(b"applications/meter")));
-        assert_eq!(Path::scl_base().slot(), Slot(0x2d06_8005_38d3_94c2), "xxh3 of nothing");
+        assert_eq!(Path::scl_base().slot(), Slot(0x2d06_8005_38d3_94c2), "xxh3 of the empty string");
     }
 
     #[test]
-    fn a_named_child_of_a_root_collection_is_a_subtree_and_everything_else_is_sclbases() {
+    fn a_named_child_of_a_root_collection_is_a_subtree_and_the_rest_belongs_to_scl_base() {
         check("/applications/meter/containers/data", "/applications/meter");
         check("/applications/meter", "/applications/meter");
         check("/containers/subscriptions/s1", "");

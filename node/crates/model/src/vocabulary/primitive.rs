@@ -17,51 +17,52 @@ use bytes::Bytes;
 pub struct RequestPrimitive {
     /// The method.
     pub method: Method,
-    /// targetID, below sclBase. It still contains partial addressing and `latest`.
+    /// The targetID, relative to sclBase. Partial addressing and `latest` are not yet resolved.
     pub target: Path,
-    /// Authenticated by the edge, normalised.
+    /// The requestingEntity, authenticated by the edge and normalized.
     pub requesting_entity: Entity,
     /// The body, decoded by the edge.
     pub body: Body,
-    /// filterCriteria, or the refusal for a malformed query.
+    /// filterCriteria, or the error for a malformed query.
     pub filter: Result<FilterCriteria, Refusal>,
     /// Conditional headers.
     pub conditions: Conditions,
-    /// Media type of representations in notifies, if this request creates a subscription.
+    /// Media type of representations in notifications, if this request creates a subscription.
     pub notify_media: NotifyMedia,
-    /// The reference point over which the request came.
+    /// The reference point on which the request arrived.
     pub reference_point: ReferencePoint,
-    /// The SCLs that passed it on, by id, the first one first (`Via`).
+    /// The ids of the SCLs that forwarded the request, in order (`Via`).
     pub via: Vec<String>,
-    /// Set if the answer is to be given asynchronously.
+    /// Set for an asynchronous request.
     pub correlation: Option<Correlation>,
-    /// RCAT: its category for store and forward.
+    /// RCAT: the request category for store-and-forward.
     pub rcat: Option<Rcat>,
-    /// TRPDT: the delay tolerated for the delivery.
+    /// TRPDT: the tolerable delivery delay.
     pub trpdt: Option<Trpdt>,
-    /// Scheme and authority at which the issuer reached this SCL, such as `http://nscl.example.com:8080`. `None` for a
-    /// request from within.
+    /// Scheme and authority at which the issuer reached this SCL, such as `http://nscl.example.com:8080`. `None` for an
+    /// internal request.
     pub reached_at: Option<String>,
-    /// groupRequestIdentifier: identifies a fan-out, so that a group within a group is not asked twice.
+    /// groupRequestIdentifier: identifies a fan-out, so that a nested group does not process the request twice.
     pub group_request: Option<String>,
-    /// The part of a collection's lists that the answer may contain.
+    /// The part of a collection's lists that the response may contain.
     pub listing: Listing,
-    /// What it says about readings, if the edge knows them.
+    /// Parameters for readings, if the edge supports them.
     pub readings: Option<ReadingsRequest>,
-    /// For a notify to a contact inside this SCL: length of the chain of notifies that led to it, itself included.
+    /// For a notification to a contact inside this SCL: the length of the notification chain, including this
+    /// notification.
     pub hops: u32,
-    /// Set for a request of oneM2M.
+    /// Set for a oneM2M request.
     pub onem2m: Option<Box<OneM2mRequest>>,
 }
 
-/// Identifies a request forever: the same id is applied once, however often it is sent.
+/// Uniquely identifies a request. A request is applied only once, however often it is sent with the same id.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct RequestId {
-    /// Random, one for each client process.
+    /// A random number that identifies the client process.
     pub session: u64,
-    /// Counts the session's requests from 1.
+    /// The request's number within the session, starting at 1.
     pub sequence: u64,
-    /// Every sequence below this has been answered to the client: its reply may be forgotten.
+    /// The client has received the responses to all lower sequences, so they can be deleted from the reply table.
     pub acked_below: u64,
 }
 
@@ -82,11 +83,11 @@ pub struct FilterCriteria {
     pub meta_data_only: bool,
     /// Discovery: URI of the subtree to search.
     pub search_prefix: Option<String>,
-    /// Discovery: most URIs in the answer.
+    /// Discovery: maximum number of URIs in the response.
     pub max_size: Option<i64>,
 }
 
-/// The reference point over which a request came.
+/// The reference point on which a request arrived.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum ReferencePoint {
     /// Network application to NSCL.
@@ -98,12 +99,12 @@ pub enum ReferencePoint {
     Mid,
 }
 
-/// The request's wishes for an asynchronous answer (docs/standard/procedures.md 17).
+/// The parameters of an asynchronous request (docs/standard/procedures.md 17).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Correlation {
     /// correlationID, chosen by the issuer.
     pub id: String,
-    /// contactURI for the responseNotify. `None`: the issuer repeats the request until it is answered.
+    /// contactURI for the responseNotify. If `None`, the issuer polls by repeating the request.
     pub contact: Option<String>,
 }
 
@@ -128,7 +129,7 @@ impl Rcat {
         }
     }
 
-    /// Returns its number.
+    /// Returns the category's number.
     pub fn number(self) -> u8 {
         self.0
     }
@@ -137,7 +138,7 @@ impl Rcat {
 /// The delay that an issuer tolerates (TRPDT).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Trpdt {
-    /// tolerableDelay: counted from the acceptance.
+    /// tolerableDelay, counted from when the request is accepted.
     After(XsdDuration),
     /// tolerableTime: milliseconds after midnight, UTC. A time within the last twelve hours counts as past.
     TimeOfDay(u32),
@@ -145,15 +146,15 @@ pub enum Trpdt {
     At(Timestamp),
 }
 
-/// The part of a collection's lists that the answer to a RETRIEVE may contain.
+/// The part of a collection's lists that the response to a RETRIEVE may contain.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub enum Listing {
-    /// The complete lists, or a refusal if they are too long: the issuer cannot ask for further pages.
+    /// The complete lists, or an error if they are too long, because the issuer cannot request further pages.
     #[default]
     Whole,
     /// The first page, with the position of the next one.
     First,
-    /// The page at this position, as an attribute of its own.
+    /// The page at this position, returned as a standalone attribute.
     From(ListPlace),
 }
 
@@ -191,14 +192,14 @@ impl RequestPrimitive {
         }
     }
 
-    /// Returns the correlation if the request is to be answered asynchronously. The correlationID of a responseNotify
-    /// does not count: it names the request that is being answered.
+    /// Returns the correlation of an asynchronous request. The correlationID of a responseNotify is ignored, because it
+    /// identifies the request that the notification responds to.
     pub fn later(&self) -> Option<&Correlation> {
         let answers = matches!(&self.body, Body::Message(message) if message.name == "ResponseNotify");
         self.correlation.as_ref().filter(|_| !answers)
     }
 
-    /// Returns the question of a request of oneM2M; `None` for one of ETSI M2M.
+    /// Returns the kind of a oneM2M request; `None` for an ETSI M2M request.
     pub fn purpose(&self) -> Option<Purpose> {
         self.onem2m.as_ref().map(|onem2m| onem2m.purpose)
     }
@@ -211,15 +212,15 @@ impl RequestPrimitive {
         }
     }
 
-    /// Returns the subtree that decides about this request. A CREATE in a root collection belongs to the new child's
-    /// subtree, a deferred request to the requestingEntity's. `None`: the new child has no name yet, and the SCL must
-    /// choose one.
+    /// Returns the subtree that handles this request. A CREATE in a root collection belongs to the new child's subtree,
+    /// and an asynchronous request to the requestingEntity's. Returns `None` if the new child has no name yet and the
+    /// SCL must generate one.
     pub fn subtree(&self) -> Option<SubtreeRoot> {
         if self.later().is_some() {
             return Some(deferred_path::home(&self.requesting_entity));
         }
         let target = &self.target;
-        // All other requests are malformed or address the wrong resource; the target's own subtree refuses them.
+        // Any other request is handled, or rejected, by the target's own subtree.
         let child_id = match &self.body {
             Body::Representation(child)
                 if self.method == Method::Create && target.root_collection().is_some() =>
@@ -232,15 +233,15 @@ impl RequestPrimitive {
         match (child.get(id.field.name), child.text(id.field.name)) {
             (_, Some(name)) => Some(target.child(name).subtree()),
             (Some(_), None) => Some(target.subtree()),
-            // A missing name that only the issuer can know (sclId) is refused there.
+            // Only the issuer can supply a mandatory name (sclId), so the target's subtree rejects the request.
             (None, None) if id.create == Mode::Mandatory => Some(target.subtree()),
             (None, None) => None,
         }
     }
 }
 
-/// A decoded body. Syntax errors are refused only after authorisation (docs/standard/procedures.md 1.2), so a malformed
-/// body is passed on.
+/// A decoded body. Syntax errors are reported only after authorization (docs/standard/procedures.md 1.2), so a
+/// malformed body is passed along with the request.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Body {
     /// No body.
@@ -249,9 +250,9 @@ pub enum Body {
     Representation(Representation),
     /// A single attribute element (partial addressing).
     Attribute {
-        /// Its ETSI name.
+        /// The attribute's ETSI name.
         name: String,
-        /// Its value, decoded like the first type that has this attribute.
+        /// The value, decoded according to the first resource type that has this attribute.
         value: crate::Value,
     },
     /// A message body (`notify`, ...).
@@ -260,12 +261,12 @@ pub enum Body {
     Raw {
         /// Content-Type as sent.
         content_type: String,
-        /// The octets.
+        /// The raw bytes.
         bytes: Bytes,
     },
-    /// Instances with readings; only in an answer to the edge, which writes the readings.
+    /// Instances with readings. Occurs only in responses to the edge, which serializes the readings.
     Readings(ReadingsPage),
-    /// An unreadable body, with the refusal to send once the issuer is authorised.
+    /// A malformed body, with the error to return once the issuer is authorized.
     Malformed(Refusal),
 }
 
@@ -280,7 +281,7 @@ pub struct Conditions {
     pub if_unmodified_since: Option<Timestamp>,
 }
 
-/// The media type of representations inside notify.
+/// The media type of representations inside a notification.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[allow(missing_docs)]
 pub enum NotifyMedia {
@@ -289,7 +290,7 @@ pub enum NotifyMedia {
     Json,
 }
 
-/// The answer to a request.
+/// The response to a request.
 #[derive(Clone, PartialEq, Debug)]
 pub struct ResponsePrimitive {
     /// The status.
@@ -298,32 +299,32 @@ pub struct ResponsePrimitive {
     pub resource_uri: Option<String>,
     /// The body.
     pub body: Body,
-    /// Opaque, without quotes; a new one for each change of the representation.
+    /// An opaque eTag, without quotes. It changes whenever the representation changes.
     pub etag: Option<String>,
     /// lastModifiedTime.
     pub last_modified: Option<Timestamp>,
-    /// The methods that exist, for METHOD_NOT_ALLOWED.
+    /// The supported methods, for METHOD_NOT_ALLOWED.
     pub allow: Vec<Method>,
     /// errorInfo/additionalInfo.
     pub info: String,
     /// For SERVICE_UNAVAILABLE: delay before the next attempt, in milliseconds.
     pub retry_after_ms: Option<u32>,
-    /// Set if this is not an answer: the component that holds the request must send it on to this URI and relay the
-    /// answer (docs/standard/procedures.md 11.6, 12, 13). The URI is absolute, or a path that begins with the id of a
-    /// registered SCL (docs/standard/sources.md D-20).
+    /// Set if this is not the final response: the component that holds the request must forward it to this URI and
+    /// relay the response (docs/standard/procedures.md 11.6, 12, 13). The URI is absolute, or a path that starts with
+    /// the id of a registered SCL (docs/standard/sources.md D-20).
     pub retarget: Option<String>,
     /// Position of the next page, if the lists in the body are incomplete.
     pub next: Option<ListPlace>,
 }
 
 impl ResponsePrimitive {
-    /// Returns true if a repetition of the request can bring the real answer. That of an EXECUTE is a 202, too, but with the
-    /// address of the command that it has started.
+    /// Returns true if repeating the request can return the final response. An EXECUTE also returns 202, but includes
+    /// the address of the execution that it started.
     pub fn is_pending(&self) -> bool {
         self.status == StatusCode::Accepted && self.resource_uri.is_none()
     }
 
-    /// Creates an answer without body.
+    /// Creates a response without a body.
     pub fn status(status: StatusCode) -> ResponsePrimitive {
         ResponsePrimitive {
             status,
@@ -355,7 +356,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn categories_are_eight() {
+    fn there_are_eight_categories() {
         assert_eq!(Rcat::named("RCAT_7").map(Rcat::number), Some(7));
         for wrong in ["RCAT_8", "RCAT_", "RCAT_07", "7", ""] {
             assert_eq!(Rcat::named(wrong), None, "{wrong}");

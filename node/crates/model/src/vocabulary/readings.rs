@@ -1,35 +1,35 @@
-//! Readings: values with the time at which they were measured. The content of one contentInstance may have thousands.
+//! Readings are values with the time at which they were measured. One contentInstance can contain thousands.
 //!
-//! A container's readings have an address of their own, `<container>/readings`. The edge reads and writes them. The nodes
-//! store each content as it came and never look into it: they know only when its first and its last reading were measured,
-//! the [`MeasuredSpan`], and so find the instances of a time.
+//! A container's readings have their own address, `<container>/readings`. The edge parses and serializes them. Nodes
+//! store each content unchanged and never parse it. They know only the times of its first and last reading, the
+//! [`MeasuredSpan`], which is enough to find the instances of a time range.
 //!
 //! # Storing
 //!
-//! A CREATE at `<container>/readings` has the body of any new contentInstance and [`ReadingsRequest::Store`]. The answer is
-//! that of a CREATE at contentInstances. If the container has the same content with the same span already, it is OK with the
-//! address of that instance, and nothing was stored. At contentInstances the request may have a span, too; then each
-//! instance is stored, unless the request says `once`.
+//! A CREATE at `<container>/readings` has the body of a new contentInstance and [`ReadingsRequest::Store`]. The
+//! response is the same as for a CREATE at contentInstances. If the container already has the same content with the
+//! same span, nothing is stored, and the response is OK with the address of the existing instance. A CREATE at
+//! contentInstances can also have a span, but is deduplicated only if it sets `once`.
 //!
 //! # Reading
 //!
-//! A RETRIEVE at `<container>/readings` has [`ReadingsRequest::Read`], and the body of the answer is a [`ReadingsPage`]. The
-//! spans of its instances may overlap, so the edge merges their readings:
+//! A RETRIEVE at `<container>/readings` has [`ReadingsRequest::Read`], and the response body is a [`ReadingsPage`]. The
+//! spans of its instances can overlap, so the edge merges their readings:
 //!
-//! - [`ReadingsOrder::OldestFirst`]: no later instance, in this page or the next ones, has a reading before the
-//!   [`first`](MeasuredInstance::first) of the next one. All older readings can be passed on.
-//! - [`ReadingsOrder::NewestFirst`]: no later instance has a reading after the [`last`](MeasuredInstance::last) of the next
-//!   one. All newer readings can be passed on.
+//! - [`ReadingsOrder::OldestFirst`]: no later instance, in this or a following page, has a reading before the
+//!   [`first`](MeasuredInstance::first) of the next instance. The edge can emit all older readings.
+//! - [`ReadingsOrder::NewestFirst`]: no later instance has a reading after the [`last`](MeasuredInstance::last) of the
+//!   next instance. The edge can emit all newer readings.
 //!
-//! An instance is selected if its span touches the time that is asked for, so it may have readings outside of it. Of two
-//! readings with the same name and time the one with the higher sequence arrived last.
+//! An instance is selected if its span overlaps the requested time range, so it can contain readings outside that
+//! range. If two readings have the same name and time, the one with the higher sequence arrived last.
 //!
-//! To go on after a reading that was passed on, at any edge: ask again with its time as `since` (or `until` a millisecond
-//! later, if the newest come first), and leave out what was passed on. [`ReadingsPage::next`] is for the next page of the
-//! same answer.
+//! To resume after an emitted reading, on any edge, repeat the query with the reading's time as `since` (for newest
+//! first, with `until` one millisecond later) and skip the readings that were already emitted. [`ReadingsPage::next`]
+//! only fetches the next page for the same response.
 //!
-//! Both requests are NOT_FOUND without `ReadingsRequest`, as from edges that do not know readings, and until all members of
-//! the cluster do.
+//! Both requests return NOT_FOUND if they have no `ReadingsRequest`, as when the edge does not support readings. They
+//! also return NOT_FOUND until all cluster members support readings.
 
 use crate::{time::Timestamp, value::Content};
 
@@ -48,31 +48,32 @@ pub struct MeasuredSpan {
 /// Properties of a new contentInstance besides its attributes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct NewReadings {
-    /// The times of its readings, if they have times of their own.
+    /// The time span of the readings, if they have their own timestamps.
     pub span: Option<MeasuredSpan>,
-    /// True if the same content with the same span is not stored a second time.
+    /// True to skip the instance if the same content with the same span is already stored.
     pub once: bool,
-    /// True if later subscribers of MQTT get it as long as it is the newest one.
+    /// True for an MQTT retained message, which new subscribers receive while it is the newest instance.
     pub is_retained: bool,
 }
 
-/// The part of a request that concerns readings. No document shows it.
+/// The part of a request that concerns readings. It does not appear in any XML or JSON document.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ReadingsRequest {
     /// For a CREATE of a contentInstance.
     Store {
-        /// `None`: its readings have no times of their own and count at its creationTime.
+        /// `None` if the readings have no timestamps, in which case the instance's creationTime is used.
         span: Option<MeasuredSpan>,
-        /// True if the same content with the same span is not stored a second time. At `<container>/readings` it never is.
+        /// True to skip the instance if the same content with the same span is already stored. `<container>/readings`
+        /// always skips such duplicates.
         once: bool,
-        /// True if later subscribers of MQTT get it as long as it is the newest one.
+        /// True for an MQTT retained message, which new subscribers receive while it is the newest instance.
         is_retained: bool,
     },
     /// For a RETRIEVE.
     Read(ReadingsQuery),
 }
 
-/// Selects the instances that have readings of a time.
+/// Selects the instances that have readings in a time range.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ReadingsQuery {
     /// Readings that were measured at this time or later.
@@ -81,16 +82,16 @@ pub struct ReadingsQuery {
     pub until: Option<Timestamp>,
     /// The order of the instances.
     pub order: ReadingsOrder,
-    /// [`ReadingsPage::next`] of the page before.
+    /// [`ReadingsPage::next`] of the previous page.
     pub after: Option<ReadingsPlace>,
-    /// Most instances in the page; 0: as many as the node allows.
+    /// Maximum number of instances in the page; 0 selects the node's limit.
     pub instances_max: u32,
-    /// The page ends with the instance that reaches this number of octets; 0: as many as the node allows. For the newest 100
-    /// readings, 100 instances and 10,000 octets get a page that is hardly ever too short or much too long.
+    /// The page ends with the instance that reaches this size in bytes; 0 selects the node's limit. For the newest 100
+    /// readings, limits of 100 instances and 10,000 bytes give a page that is rarely too short or much too long.
     pub octets_max: u32,
 }
 
-/// The order of the instances in a page. Where the times are equal, the sequences decide.
+/// The order of the instances in a page. Ties are broken by sequence.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum ReadingsOrder {
     /// By the first reading of each, ascending.
@@ -100,7 +101,7 @@ pub enum ReadingsOrder {
     NewestFirst,
 }
 
-/// The place of an instance in the order of a query.
+/// The position of an instance in the order of a query.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct ReadingsPlace {
     /// Time of the first reading, or of the last one if the newest come first.
@@ -112,9 +113,9 @@ pub struct ReadingsPlace {
 /// Instances in the order of a query.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ReadingsPage {
-    /// At least one, unless the query selects no more.
+    /// The instances. Empty only if the query has no more results.
     pub instances: Vec<MeasuredInstance>,
-    /// Where the next page begins; `None`: this is the last one.
+    /// Position of the next page; `None` on the last page.
     pub next: Option<ReadingsPlace>,
 }
 
@@ -123,38 +124,38 @@ pub struct ReadingsPage {
 #[allow(missing_docs)]
 pub struct MeasuredInstance {
     pub id: String,
-    /// Counts the instances of the container in the order of their arrival.
+    /// The instance's position in the container's arrival order.
     pub sequence: u64,
     pub creation_time: Timestamp,
-    /// `None`: its readings count at its creationTime, whatever times the content names.
+    /// If `None`, creationTime is the time of all readings, regardless of any timestamps in the content.
     pub span: Option<MeasuredSpan>,
     pub content: Content,
 }
 
 impl MeasuredSpan {
-    /// Returns the span of a single moment.
+    /// Returns the span of a single point in time.
     pub fn at(time: Timestamp) -> MeasuredSpan {
         MeasuredSpan { first: time, last: time }
     }
 
-    /// Returns its length in milliseconds; 0 for a single moment.
+    /// Returns the length in milliseconds; 0 for a single point in time.
     pub fn length(self) -> u64 {
         self.last.0.abs_diff(self.first.0)
     }
 }
 
 impl MeasuredInstance {
-    /// Returns the times at which its readings count.
+    /// Returns the time span of the readings, which defaults to the creation time.
     pub fn measured(&self) -> MeasuredSpan {
         self.span.unwrap_or(MeasuredSpan::at(self.creation_time))
     }
 
-    /// Returns the time of its first reading.
+    /// Returns the time of the first reading.
     pub fn first(&self) -> Timestamp {
         self.measured().first
     }
 
-    /// Returns the time of its last reading.
+    /// Returns the time of the last reading.
     pub fn last(&self) -> Timestamp {
         self.measured().last
     }

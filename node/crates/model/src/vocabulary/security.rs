@@ -1,29 +1,30 @@
 //! The identities used on mId: the id of a D/G M2M Node, the names of its keys, and the PSK identity by which a TLS
-//! peer names its key (TS 102 690 clause 8; the form of the PSK identity is ours, as no public document defines it).
+//! peer names its key (TS 102 690 clause 8). The PSK identity format is specific to Banyan, because no public document
+//! defines one.
 //!
 //! These types only contain names, never keys.
 
 use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use std::fmt;
 
-/// Octets of Kmr and Kmc.
+/// Length of Kmr and Kmc in bytes.
 pub const KEY_OCTETS: usize = 32;
-/// Maximum number of octets of a PSK identity (RFC 4279 5.3).
+/// Maximum length of a PSK identity in bytes (RFC 4279 5.3).
 pub const IDENTITY_OCTETS_MAX: usize = 128;
 
-/// Beginning of every bearer token of the cluster.
+/// Prefix of every bearer token that the cluster issues.
 pub const TOKEN_PREFIX: &str = "bny_";
 /// Number of base64url characters after the prefix: 256 random bits.
 pub const TOKEN_CHARACTERS: usize = 43;
 
-/// Reads hexadecimal digits of either case into the caller's buffer; the caller wipes it if the octets are secret.
-/// Returns false if the number of digits does not match; the buffer may then be partly filled.
+/// Decodes hexadecimal digits of either case into the caller's buffer, which the caller must wipe if the bytes are
+/// secret. Returns false if the text has the wrong length or an invalid digit; the buffer may then be partly filled.
 #[must_use]
 pub fn read_hex(text: &str, into: &mut [u8]) -> bool {
     text.len() == 2 * into.len() && HEXLOWER_PERMISSIVE.decode_mut(text.as_bytes(), into).is_ok()
 }
 
-/// M2M-Node-ID: 16 octets (`securityM2MNodeId`), written as 32 lower-case hexadecimal digits.
+/// M2M-Node-ID: 16 bytes (`securityM2MNodeId`), written as 32 lower-case hexadecimal digits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct M2mNodeId(pub [u8; 16]);
 
@@ -50,21 +51,21 @@ impl fmt::Debug for M2mNodeId {
 /// The key that a session was established with.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum KeyRef {
-    /// M2M Root Key: of a node, by `securityKmrIndex`.
+    /// A node's M2M Root Key, identified by `securityKmrIndex`.
     Kmr {
         /// The node that the key belongs to.
         node: M2mNodeId,
         /// The index of the root key.
         index: u32,
     },
-    /// M2M Connection Key: of a service connection (`securityConnectionId`), by `securityKmcIndex`.
+    /// The M2M Connection Key of a service connection (`securityConnectionId`), identified by `securityKmcIndex`.
     Kmc {
         /// The connection.
         connection: u64,
         /// The index of the key.
         index: u32,
     },
-    /// A certificate, by its SHA-256.
+    /// A certificate, identified by its SHA-256 digest.
     Certificate([u8; 32]),
 }
 

@@ -1,4 +1,4 @@
-//! Status codes of TS 102 921 (tables/status.csv) and refusals made of them.
+//! The status codes of TS 102 921 (tables/status.csv), and rejections that carry them.
 
 use std::fmt;
 
@@ -37,7 +37,7 @@ pub enum StatusCode {
 }
 
 impl StatusCode {
-    /// All statuses. Of those that share a STATUS_ name, the one with that meaning comes first.
+    /// All statuses. If several share a STATUS_ name, the status that the name denotes comes first.
     pub const ALL: [StatusCode; 23] = [
         StatusCode::Ok,
         StatusCode::Created,
@@ -65,19 +65,19 @@ impl StatusCode {
     ];
 }
 
-/// A request refused by the tree: an answer, not an error.
+/// The rejection of a request. A rejection is a regular response, not a failure of the replica.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Refusal {
     /// The status.
     pub status: StatusCode,
     /// errorInfo/additionalInfo: the attribute and the reason. Empty if a reason would reveal too much.
     pub info: String,
-    /// For `MethodNotAllowed`: the methods that exist here.
+    /// For `MethodNotAllowed`: the methods that the target supports.
     pub allow: Vec<crate::Method>,
 }
 
 impl Refusal {
-    /// Creates a refusal with its reason.
+    /// Creates a rejection with a reason.
     pub fn new(status: StatusCode, info: impl Into<String>) -> Refusal {
         Refusal { status, info: info.into(), allow: Vec::new() }
     }

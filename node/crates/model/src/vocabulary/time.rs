@@ -1,7 +1,7 @@
-//! Points in time and durations as numbers. Nothing here reads a clock.
+//! Timestamps and durations as numbers. This module never reads a clock.
 //!
-//! The calendar is the proleptic Gregorian one in UTC, from year 1 to year 9999, the range of a dateTime with
-//! four-digit years. A valid dateTime outside of it is replaced by the nearest end, so a very late one means "forever".
+//! Dates use the proleptic Gregorian calendar in UTC, from year 1 to year 9999, which is the range of a dateTime with a
+//! four-digit year. A valid dateTime outside this range is clamped, so a very late one means "forever".
 
 use std::fmt;
 
@@ -26,13 +26,13 @@ const HOUR: i64 = 60 * MINUTE;
 const DAY: i64 = 24 * HOUR;
 
 impl Timestamp {
-    /// 0001-01-01T00:00:00Z, the earliest time that is written.
+    /// 0001-01-01T00:00:00Z, the earliest time that can be serialized.
     pub const FIRST: Timestamp = Timestamp(-62_135_596_800_000);
-    /// 9999-12-31T23:59:59Z, the latest time that is written.
+    /// 9999-12-31T23:59:59Z, the latest time that can be serialized.
     pub const LAST: Timestamp = Timestamp(253_402_300_799_000);
 
-    /// Parses an xsd:dateTime, `YYYY-MM-DDThh:mm:ss(.s+)?(Z|+hh:mm|-hh:mm)?`. A time without zone is taken as UTC;
-    /// fractions below a millisecond are dropped; times before `FIRST` or after `LAST` are replaced by these.
+    /// Parses an xsd:dateTime, `YYYY-MM-DDThh:mm:ss(.s+)?(Z|+hh:mm|-hh:mm)?`. A time without a zone is interpreted as
+    /// UTC. The result is truncated to milliseconds and clamped to the range from `FIRST` to `LAST`.
     pub fn parse(text: &str) -> Option<Timestamp> {
         let (date, time) = text.trim().split_once('T')?;
         let (clock, zone) = time.split_at(time.find(['Z', '+', '-']).unwrap_or(time.len()));
@@ -90,8 +90,8 @@ impl fmt::Display for Timestamp {
 }
 
 impl Timestamp {
-    /// Returns the time in UTC with `Z` and always three decimals. All texts have the same length and sort like the
-    /// times.
+    /// Formats the time in UTC with `Z` and exactly three decimals. The results have a fixed length and sort
+    /// chronologically.
     pub fn in_full(self) -> FixedWidthTime {
         FixedWidthTime(self)
     }
@@ -106,7 +106,7 @@ impl Timestamp {
         let days = at.div_euclid(DAY);
         let millis = at.rem_euclid(DAY);
         let (year, month, day) = civil(days);
-        // Formatted in one pass, as an answer may contain two timestamps for each of thousands of instances.
+        // Formatted in one pass, because a response can contain two timestamps for each of thousands of instances.
         let mut text = *b"0000-00-00T00:00:00.000";
         let fields = [
             (0, 4, year),
@@ -127,7 +127,7 @@ impl Timestamp {
     }
 }
 
-/// A day within the calendar, or the side on which it is outside.
+/// A day within the supported range, or a marker for a day before or after that range.
 enum Day {
     Before,
     /// Days since 1970-01-01.
@@ -213,8 +213,8 @@ fn last_day(year: i64, month: i64) -> i64 {
     }
 }
 
-/// Returns the days from 1970-01-01 to a date, by Howard Hinnant's algorithm: years begin in March, so that the leap
-/// day is their last.
+/// Returns the number of days from 1970-01-01 to a date, using Howard Hinnant's algorithm. Years start in March, so
+/// that the leap day comes last.
 fn days_of(year: i64, month: i64, day: i64) -> i64 {
     let (year, month_from_march) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
     let era = year.div_euclid(400);
@@ -242,7 +242,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_valid_date_time_is_read() {
+    fn valid_date_times_are_parsed() {
         let read = |text: &str| Timestamp::parse(text).map(|at| at.to_string());
         for (text, expected) in [
             ("2013-06-02T02:00:00+02:00", "2013-06-02T00:00:00Z"),
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_date_time_is_refused() {
+    fn invalid_date_times_are_rejected() {
         for text in [
             "",
             "T",
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_is_written_is_read_as_the_same() {
+    fn timestamps_round_trip_through_text() {
         let day_by_day = (Timestamp::FIRST.0..=Timestamp::LAST.0).step_by(86_399_923 * 13);
         for at in day_by_day.chain([Timestamp::LAST.0, -1, 0, 1]).map(Timestamp) {
             assert_eq!(Timestamp::parse(&at.to_string()), Some(at), "{at}");

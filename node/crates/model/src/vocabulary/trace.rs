@@ -1,22 +1,22 @@
-//! Trace context (W3C). It accompanies a traced request, also into the log and the outbox, so that a notification can
-//! be found together with the request that caused it.
+//! W3C trace context. It follows a traced request into the log and the outbox, so that a notification can be correlated
+//! with the request that caused it.
 
 pub use crate::renamed::trace::*;
 
 use std::{fmt, str::FromStr};
 
-/// A recorded step of a trace. Untraced requests have none.
+/// A recorded span of a trace. Untraced requests have none.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Trace {
     /// Id of the whole trace; never 0.
     pub id: u128,
-    /// Id of the step; never 0.
+    /// Id of the span; never 0.
     pub step: u64,
 }
 
 /// The text is not a valid `traceparent`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("not a traceparent")]
+#[error("not a valid traceparent header")]
 pub struct InvalidTraceparent;
 
 impl Trace {
@@ -78,18 +78,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_header_is_read_and_written() {
+    fn a_header_round_trips() {
         let header = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
         let trace: Trace = header.parse().unwrap();
         assert_eq!(trace.to_string(), header);
         assert_eq!(Trace::from_bytes(&trace.to_bytes()), Some(trace));
         let unsampled = header.replace("-01", "-00").parse();
-        assert_eq!(unsampled, Ok(trace), "whether it is written down is decided by whoever does it");
+        assert_eq!(unsampled, Ok(trace), "the sampled flag is ignored");
         assert_eq!(header.replacen("00-", "cc-", 1).replace("-01", "-01-more").parse(), Ok(trace));
     }
 
     #[test]
-    fn what_is_no_header_is_none() {
+    fn an_invalid_header_is_rejected() {
         let sound = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
         for wrong in [
             "",

@@ -1,6 +1,6 @@
 //! The parts of an absolute URI.
 
-/// An absolute URI, split into parts. Nothing in them is decoded, checked or normalised.
+/// An absolute URI, split into parts. The parts are not decoded, validated or normalized.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Uri<'a> {
     /// Scheme and authority: `http://nscl.example.com:8080`.
@@ -9,12 +9,12 @@ pub struct Uri<'a> {
     pub scheme: &'a str,
     /// `nscl.example.com:8080`
     pub authority: &'a str,
-    /// The rest, from the first slash on; may be empty.
+    /// The remainder, starting at the first slash; may be empty.
     pub path: &'a str,
 }
 
 impl<'a> Uri<'a> {
-    /// Splits a text; `None` if it is not an absolute URI.
+    /// Splits a string; `None` if it is not an absolute URI.
     pub fn parse(text: &'a str) -> Option<Uri<'a>> {
         let (scheme, rest) = text.split_once("://")?;
         let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
@@ -27,7 +27,7 @@ impl<'a> Uri<'a> {
     }
 }
 
-/// Returns true if a text is `http(s)://host[:port]` and nothing else.
+/// Returns true if the string is exactly `http(s)://host[:port]`.
 pub fn is_http_origin(text: &str) -> bool {
     Uri::parse(text).is_some_and(|uri| {
         let is_plain = !uri.authority.is_empty() && !uri.authority.contains(['?', '#', ' ', '@']);

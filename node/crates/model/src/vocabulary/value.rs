@@ -1,7 +1,8 @@
-//! Attribute values, and representations made of them, independent of XML or JSON.
+//! Attribute values and resource representations, independent of XML or JSON.
 //!
-//! A representation is data, not a Rust struct for each type: codec, validation and storage iterate over the tables.
-//! Rules that need one attribute read it by its ETSI name (`representation.text("accessRightID")`).
+//! A representation is a list of attributes rather than one Rust struct per type, so that the codec, validation and
+//! storage can iterate over the tables. Rules read an attribute by its ETSI name
+//! (`representation.text("accessRightID")`).
 
 use crate::{
     tables::ResourceType,
@@ -26,7 +27,7 @@ pub enum Value {
     Binary {
         /// xmime:contentType.
         content_type: Option<String>,
-        /// The decoded octets.
+        /// The decoded bytes.
         bytes: Bytes,
     },
     /// Shapes UriList and StringList: the repeated child's texts, in order.
@@ -55,14 +56,14 @@ pub struct NamedReference {
     pub uri: String,
 }
 
-/// The content of a contentInstance, octets decoded.
+/// The decoded content of a contentInstance.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Content {
     /// xmime:contentType.
     pub content_type: Option<String>,
-    /// The octets; UTF-8 when `form` is `Text`.
+    /// The bytes; UTF-8 if `form` is `Text`.
     pub bytes: Bytes,
-    /// The alternative of the schema's choice that carried it.
+    /// The element in which the content was sent.
     pub form: ContentForm,
 }
 
@@ -84,7 +85,7 @@ pub struct Struct {
     pub fields: Vec<(&'static str, Value)>,
 }
 
-/// Returns a structure of this name in structs.csv.
+/// Builds a structure with this name from structs.csv.
 pub fn struct_of(name: &'static str, fields: Vec<(&'static str, Value)>) -> Value {
     Value::Struct(Struct { name, fields })
 }
@@ -100,7 +101,7 @@ pub struct Element {
     pub text: String,
 }
 
-/// A resource's attributes. `sort` puts them into the order of the tables; the codec and the SCL call it.
+/// A resource's attributes. `set` inserts them in table order.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Representation {
     /// The type, determined by the root element.
@@ -151,7 +152,7 @@ impl Representation {
         Representation { resource_type, attributes: Vec::new() }
     }
 
-    /// Returns the elements of a management object that are no attributes of ETSI.
+    /// Returns the elements of a management object that are not ETSI attributes.
     pub fn elements(&self) -> &[Element] {
         match self.get("##other") {
             Some(Value::Any(holder)) => &holder.children,
@@ -188,7 +189,7 @@ impl Representation {
         }
     }
 
-    /// Sets an attribute in the order of the tables. A name that the type does not have is put at the end.
+    /// Sets an attribute, keeping table order. An attribute that the type does not define is appended.
     pub fn set(&mut self, name: &'static str, value: Value) {
         let rank = |n: &str| {
             let attributes = self.resource_type.def().attributes;
@@ -205,7 +206,7 @@ impl Representation {
         }
     }
 
-    /// Sets the attributes that `changes` has, and removes those whose value there is [`Value::Empty`].
+    /// Sets the attributes in `changes`, and removes those whose new value is [`Value::Empty`].
     pub fn patch(&mut self, changes: &Representation) {
         for (name, value) in &changes.attributes {
             match value {

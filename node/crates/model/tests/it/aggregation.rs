@@ -1,5 +1,4 @@
-//! Aggregations of a group: each is created once, takes as many notifies as it has room for, and ends like a
-//! subscription.
+//! Group aggregations: each is created once, accepts notifications up to its capacity, and ends like a subscription.
 
 use crate::support::{Shard, create, delete, issuer, path, representation, status};
 use banyan_model::{
@@ -53,7 +52,7 @@ fn waiting(shard: &Shard) -> QueueBacklog {
 }
 
 #[test]
-fn what_members_notify_waits_in_order_and_leaves_as_one_collection() {
+fn member_notifications_are_queued_in_order_and_sent_as_one_collection() {
     let mut shard = shard();
     for member in ["one", "two"] {
         assert_eq!(status(&shard.apply(sent(notify(member)))), StatusCode::Ok);
@@ -74,7 +73,7 @@ fn what_members_notify_waits_in_order_and_leaves_as_one_collection() {
 }
 
 #[test]
-fn a_collection_that_comes_in_is_taken_apart() {
+fn an_incoming_collection_is_split_into_its_notifications() {
     let mut shard = shard();
     let fields = ["one", "two"].map(|member| ("notify", Value::Struct(notify(member)))).to_vec();
     shard.apply(sent(Struct { name: "NotifyCollection", fields }));
@@ -82,7 +81,7 @@ fn a_collection_that_comes_in_is_taken_apart() {
 }
 
 #[test]
-fn one_collection_holds_no_more_octets_than_a_notify() {
+fn a_collection_has_the_size_limit_of_a_notification() {
     let mut shard = shard();
     let half = "x".repeat(usize::try_from(NOTIFY_BYTES_MAX / 2).unwrap());
     let limits = QueueLimits { entries_max: 10, octets_max: 10 * NOTIFY_BYTES_MAX };
@@ -91,11 +90,11 @@ fn one_collection_holds_no_more_octets_than_a_notify() {
     }
     let entries = shard.queue(&queue());
     let first = next_notify(&shard.scl, &entries).unwrap();
-    assert_eq!((first.collection.len(), first.up_to), (1, entries[0].sequence), "two are more than that");
+    assert_eq!((first.collection.len(), first.up_to), (1, entries[0].sequence), "two exceed the limit");
 }
 
 #[test]
-fn a_full_aggregation_takes_nothing_until_something_left() {
+fn a_full_aggregation_rejects_notifications_until_one_is_acknowledged() {
     let mut shard = shard();
     for member in ["one", "two", "three"] {
         assert_eq!(status(&shard.apply(sent(notify(member)))), StatusCode::Ok);
@@ -111,7 +110,7 @@ fn a_full_aggregation_takes_nothing_until_something_left() {
 }
 
 #[test]
-fn octets_are_counted_from_what_waits_and_a_large_notify_finds_room_when_nothing_does() {
+fn only_queued_bytes_count_and_an_empty_queue_accepts_a_large_notification() {
     let mut shard = shard();
     let large = "x".repeat(2_000);
     assert_eq!(status(&shard.apply(sent(notify(&large)))), StatusCode::Ok);
@@ -129,7 +128,7 @@ fn octets_are_counted_from_what_waits_and_a_large_notify_finds_room_when_nothing
 }
 
 #[test]
-fn it_begins_once_and_only_in_a_group() {
+fn an_aggregation_is_created_once_and_only_in_a_group() {
     let mut shard = shard();
     shard.apply(sent(notify("one")));
     assert!(shard.apply(begin(&[("minimalTimeBetweenNotifications", "5")])).changes.is_empty());
@@ -153,13 +152,13 @@ fn it_begins_once_and_only_in_a_group() {
 
 /// Subscriptions of the group itself and aggregations do not affect each other.
 #[test]
-fn a_group_that_changes_tells_its_subscribers_and_no_aggregation() {
+fn a_group_change_notifies_subscribers_but_not_aggregations() {
     let mut shard = shard();
     let own = format!("{GROUP}/subscriptions/s");
     shard.apply(create(&own, ResourceType::Subscription, &[]));
     shard.apply(Operation::Acknowledge { queue: path(&own), up_to: u64::MAX });
     assert_eq!(status(&shard.apply(delete(AGGREGATION))), StatusCode::Ok);
-    assert_eq!(shard.said(&queue()), [""; 0], "who deletes it hears nothing");
+    assert_eq!(shard.said(&queue()), [""; 0], "an explicit DELETE sends no notification");
     shard.apply(Operation::RemoveMembers { group: path(GROUP), members: Vec::new() });
     let update = Operation::UpdateAttribute {
         path: path(GROUP),
@@ -172,7 +171,7 @@ fn a_group_that_changes_tells_its_subscribers_and_no_aggregation() {
 }
 
 #[test]
-fn it_ends_with_its_group_and_at_its_time_and_what_waits_is_still_sent() {
+fn queued_notifications_are_still_sent_after_group_deletion_or_expiry() {
     let mut gone = shard();
     gone.apply(sent(notify("one")));
     gone.apply(delete(GROUP));
@@ -191,5 +190,5 @@ fn it_ends_with_its_group_and_at_its_time_and_what_waits_is_still_sent() {
         Message::Notify { contact, .. } => contact,
         other => panic!("{other:?}"),
     });
-    assert!(contact.eq([RECEIVER, RECEIVER]), "who hears the notifies hears that there will be no more");
+    assert!(contact.eq([RECEIVER, RECEIVER]), "the final notification goes to the same receiver");
 }

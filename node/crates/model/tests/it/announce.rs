@@ -1,4 +1,4 @@
-//! Announcements: the requests sent for an announceTo, and the final state at other SCLs that fail at random.
+//! Announcements: the requests that an announceTo causes, and the final state at remote SCLs that fail randomly.
 
 use crate::support::{Shard, delete, path, representation, status};
 use banyan_model::{
@@ -23,7 +23,7 @@ fn link(scl: &str) -> String {
     format!("http://{scl}.example.org/base")
 }
 
-/// `strings` are the searchStrings, `scls` the ids in sclList; with `-` in front, `activated` is FALSE.
+/// `strings` are the searchStrings, and `scls` the ids in sclList. A leading `-` sets `activated` to FALSE.
 fn announceable(of: ResourceType, strings: &str, scls: &str, expires: Option<i64>) -> Representation {
     let mut whole = representation(of, &[("searchStrings", strings)]);
     let ids = scls.trim_start_matches('-').split_whitespace();
@@ -49,14 +49,14 @@ fn update(at: &str, of: ResourceType, strings: &str, scls: &str) -> Operation {
     Operation::Update { path: path(at), representation, conditions: Conditions::default() }
 }
 
-/// The other SCLs.
+/// The simulated remote SCLs.
 #[derive(Default)]
 struct Others {
     /// Announcements by URI.
     stored: BTreeMap<String, Representation>,
     /// A description of every request.
     log: Vec<String>,
-    /// Faults of the next requests; all later ones succeed.
+    /// Faults to inject into the next requests. All later requests succeed.
     trouble: VecDeque<Trouble>,
     is_random: bool,
     /// De-registered SCLs.
@@ -68,7 +68,7 @@ enum Trouble {
     None,
     /// The request is lost.
     Lost,
-    /// The request is carried out, but its answer is lost.
+    /// The request is executed, but its response is lost.
     AnswerLost,
     Refuses(StatusCode),
 }
@@ -84,7 +84,7 @@ impl Others {
                 self.carry_out(method, uri, body);
                 ResponsePrimitive::status(StatusCode::GatewayTimeout)
             }
-            // A refused DELETE leaves its announcement behind for good, so refusals are temporary here.
+            // A rejected DELETE would leave the announcement behind permanently, so return a transient error instead.
             Trouble::Refuses(_) if self.is_random && matches!(method, "DELETE" | "RETRIEVE") => {
                 ResponsePrimitive::status(StatusCode::ServiceUnavailable)
             }
@@ -119,7 +119,7 @@ impl Others {
     fn create(&mut self, collection: &str, body: &Representation) -> ResponsePrimitive {
         let id = body.resource_type.id_attribute().unwrap().field.name;
         let uri = format!("{collection}/{}", body.text(id).unwrap());
-        // Below an application's announcement only if that exists.
+        // A child of an application's announcement requires that announcement to exist.
         let (parent, _) = collection.rsplit_once('/').unwrap();
         if parent.ends_with("Annc") && !self.stored.contains_key(parent) {
             return ResponsePrimitive::status(StatusCode::NotFound);
@@ -128,23 +128,23 @@ impl Others {
             return ResponsePrimitive::status(StatusCode::Conflict);
         }
         self.stored.insert(uri.clone(), body.clone());
-        // Answered as a path; the sender makes it absolute.
+        // The response has only a path, which the sender makes absolute.
         let local = uri.split_once("://").unwrap().1;
         let resource_uri = Some(local[local.find('/').unwrap()..].to_owned());
         ResponsePrimitive { resource_uri, ..ResponsePrimitive::status(StatusCode::Created) }
     }
 }
 
-/// A courier that reads and writes in separate steps, so that the tree can change in between.
+/// A dispatcher that reads and writes in separate steps, so that the tree can change in between.
 impl Shard {
-    /// Returns the queues with an announcement entry, and its sequence.
+    /// Returns the queues that have an announcement entry, with the entry's sequence.
     fn announcing(&self) -> Vec<(Path, u64)> {
         let mut found: Vec<(Path, u64)> = Vec::new();
         self.memory
             .scan(&Range::outboxes(), false, &mut |_, record| {
                 let Record::Outbox(entry) = record else { panic!("an outbox entry") };
                 if entry.message == Message::Announce {
-                    assert!(found.iter().all(|(queue, _)| *queue != entry.queue), "one a resource");
+                    assert!(found.iter().all(|(queue, _)| *queue != entry.queue), "one entry per resource");
                     found.push((entry.queue, entry.sequence));
                 }
                 ControlFlow::Continue(())
@@ -157,7 +157,7 @@ impl Shard {
         announce::plan(&self.tree(), original, ORIGIN).unwrap()
     }
 
-    /// Sends one step; returns the result to record, or `None` if the step must be tried again.
+    /// Sends one step. Returns the result to record, or `None` if the step must be retried.
     fn send(&self, others: &mut Others, step: &Step) -> Option<AnnouncementOutcome> {
         if others.gone.contains(&step.scl) {
             return Some(step.unregistered());
@@ -204,7 +204,7 @@ impl Shard {
         }
     }
 
-    /// Works until no entry is waiting.
+    /// Processes the queues until they are empty.
     fn settle(&mut self, others: &mut Others) {
         for _ in 0..1_000 {
             let waiting = self.announcing();
@@ -215,7 +215,7 @@ impl Shard {
                 self.round(others, &original, sequence);
             }
         }
-        panic!("it does not end: {:?}", others.log);
+        panic!("announcements do not converge: {:?}", others.log);
     }
 
     /// Returns the ids in sclList.
@@ -230,7 +230,7 @@ impl Shard {
     }
 }
 
-/// Applies an operation, works until nothing is waiting, and compares the requests that were sent.
+/// Applies an operation, processes the queues until they are empty, and compares the requests that were sent.
 #[track_caller]
 fn check(shard: &mut Shard, others: &mut Others, operation: Operation, expected: &[&str]) {
     let outcome = shard.apply(operation);
@@ -244,7 +244,7 @@ const CONTAINER: ResourceType = ResourceType::Container;
 const GW1: &str = "http://gw1.example.org/base/scls/nscl";
 
 #[test]
-fn an_announcement_is_made_kept_up_to_date_and_deleted() {
+fn an_announcement_is_created_updated_and_deleted() {
     let mut shard = Shard::default();
     let mut others = Others::default();
     let created = format!("CREATE {GW1}/containers");
@@ -271,7 +271,7 @@ fn an_announcement_is_made_kept_up_to_date_and_deleted() {
 }
 
 #[test]
-fn what_is_created_with_activated_false_is_announced_nowhere() {
+fn a_resource_created_with_activated_false_is_not_announced() {
     let mut shard = Shard::default();
     let mut others = Others::default();
     check(&mut shard, &mut others, create("containers/c", CONTAINER, "x", "-gw1"), &[]);
@@ -280,7 +280,7 @@ fn what_is_created_with_activated_false_is_announced_nowhere() {
 }
 
 #[test]
-fn an_access_right_and_the_expiration_go_along() {
+fn an_announcement_includes_the_access_right_and_expiration_time() {
     let mut shard = Shard::default();
     let mut others = Others::default();
     let mut representation = announceable(CONTAINER, "x", "gw1", Some(60_000));
@@ -330,7 +330,7 @@ fn a_child_whose_application_is_not_announced_there_leaves_the_list() {
 }
 
 #[test]
-fn an_original_that_expires_takes_announcements_of_the_same_time_along() {
+fn announcements_that_expire_with_the_original_need_no_delete() {
     let mut shard = Shard::default();
     let mut others = Others::default();
     let representation = announceable(CONTAINER, "x", "gw1", Some(5_000));
@@ -343,7 +343,7 @@ fn an_original_that_expires_takes_announcements_of_the_same_time_along() {
 }
 
 #[test]
-fn an_scl_that_went_is_dropped_at_the_next_look() {
+fn a_deregistered_scl_is_dropped_at_the_next_update() {
     let mut shard = Shard::default();
     let mut others = Others::default();
     shard.apply(create("containers/c", CONTAINER, "x", "gw1 gw2"));
@@ -356,7 +356,7 @@ fn an_scl_that_went_is_dropped_at_the_next_look() {
 }
 
 #[test]
-fn a_lost_answer_is_found_again_and_a_name_that_is_taken_is_a_refusal() {
+fn a_lost_response_is_recovered_and_a_name_conflict_is_a_rejection() {
     let mut shard = Shard::default();
     let mut others = Others::default();
     others.trouble.push_back(Trouble::AnswerLost);
@@ -379,7 +379,7 @@ fn a_lost_answer_is_found_again_and_a_name_that_is_taken_is_a_refusal() {
 }
 
 #[test]
-fn a_refused_delete_stays_listed_and_an_announcement_that_vanished_is_made_anew() {
+fn a_rejected_delete_stays_listed_and_a_missing_announcement_is_recreated() {
     let mut shard = Shard::default();
     let mut others = Others::default();
     shard.apply(create("containers/c", CONTAINER, "x", "gw1"));
@@ -398,7 +398,7 @@ fn a_refused_delete_stays_listed_and_an_announcement_that_vanished_is_made_anew(
 }
 
 #[test]
-fn a_refusal_does_not_undo_a_newer_wish() {
+fn a_rejection_does_not_undo_a_newer_announce_to() {
     let mut shard = Shard::default();
     let mut others = Others::default();
     shard.apply(create("containers/c", CONTAINER, "x", "gw1"));
@@ -406,7 +406,7 @@ fn a_refusal_does_not_undo_a_newer_wish() {
     shard.apply(update("containers/c", CONTAINER, "y", "gw1"));
     shard.tell(&original, sequence, "gw1", AnnouncementOutcome::Refused);
     assert_eq!(shard.listed("containers/c"), "gw1");
-    // An acknowledgement of the older entry does not remove the newer one either.
+    // Acknowledging the older entry does not remove the newer entry either.
     shard.apply(Operation::Acknowledge { queue: original.clone(), up_to: sequence });
     assert_eq!(shard.announcing().len(), 1);
     shard.settle(&mut others);
@@ -423,8 +423,8 @@ enum Event {
     Delete {
         at: usize,
     },
-    /// A courier reads; then the tree changes; then the courier sends requests and records the results. With `forgets`
-    /// another node has become leader by then, and the results are not recorded.
+    /// The dispatcher reads, the tree changes, and then the dispatcher sends the requests and records the results. If
+    /// `forgets` is set, another node has become leader in the meantime, and the results are not recorded.
     Work {
         trouble: Vec<Trouble>,
         meanwhile: Option<(usize, usize)>,
@@ -466,7 +466,7 @@ fn write(shard: &mut Shard, at: usize, strings: usize, scls: usize) {
     shard.apply(operation);
 }
 
-/// Checks that the announcements at other SCLs are exactly those that the tree asks for.
+/// Checks that the remote SCLs have exactly the announcements that the tree specifies.
 fn compare(shard: &Shard, others: &Others) {
     let mut wished = BTreeMap::new();
     for (at, _) in ORIGINALS {
@@ -500,7 +500,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(512))]
 
     #[test]
-    fn whatever_happens_it_ends_in_the_wished_state(events in prop::collection::vec(event(), 1..25)) {
+    fn announcements_converge_despite_random_failures(events in prop::collection::vec(event(), 1..25)) {
         let mut shard = Shard::default();
         let mut others = Others { is_random: true, ..Others::default() };
         for event in events {
@@ -527,8 +527,8 @@ proptest! {
         }
         others.trouble.clear();
         shard.settle(&mut others);
-        // Every original is changed once more, to repair announcements that were refused, or deleted together with an
-        // application's.
+        // Update every original once more, to repair announcements that were rejected or deleted together with their
+        // application's announcement.
         for (at, (path, of)) in ORIGINALS.into_iter().enumerate() {
             if let Some(original) = shard.tree().resource(&self::path(path)).unwrap() {
                 let ids = announce::wish(&shard.scl, &original.representation).join(" ");

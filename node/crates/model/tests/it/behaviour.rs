@@ -1,4 +1,4 @@
-//! The effects of commands, as scripts with their expected output.
+//! Tests the effects of commands with scripts and their expected output.
 
 use crate::support::{self, Shard, path, representation};
 use banyan_model::{
@@ -14,8 +14,8 @@ use banyan_model::{
 };
 use std::ops::ControlFlow;
 
-/// Runs a script line by line and compares the output. Commands print their status, `show` the instances and counters
-/// of a container, `queue` the waiting entries, `records` the number of records besides sclBase's own.
+/// Runs a script line by line and compares the output. Commands print their status, `show` prints a container's
+/// instances and counters, `queue` the pending entries, and `records` the number of stored records.
 fn check(script: &str, expected: &str) {
     let lines = |text: &str| -> Vec<String> {
         text.lines().map(|line| line.trim().to_owned()).filter(|line| !line.is_empty()).collect()
@@ -122,7 +122,7 @@ fn run(shard: &mut Shard, line: &str) -> Option<String> {
             return Some(format!("governed: {}", found.join(" ")).trim().to_owned());
         }
         "records" => return Some(shard.memory.records.len().to_string()),
-        other => panic!("no such verb: {other}"),
+        other => panic!("unknown command: {other}"),
     };
     let outcome = shard.apply(operation);
     for effect in &outcome.effects {
@@ -143,7 +143,7 @@ fn run(shard: &mut Shard, line: &str) -> Option<String> {
 }
 
 #[test]
-fn entries_of_lists_are_edited_in_the_log_so_that_none_is_lost() {
+fn list_entries_are_edited_in_the_log_so_that_no_edit_is_lost() {
     check(
         "create containers/c container searchStrings=a
          create containers/c/subscriptions/s subscription
@@ -161,7 +161,7 @@ fn entries_of_lists_are_edited_in_the_log_so_that_none_is_lost() {
          Created
          Created
          Created
-         Conflict; searchStrings: b is there already
+         Conflict; searchStrings: b already exists
          a b c
          Ok
          NotFound; no such resource
@@ -203,7 +203,7 @@ fn a_full_container_evicts_its_oldest_instances() {
 }
 
 #[test]
-fn a_chosen_name_is_free_again_once_its_owner_is_gone() {
+fn a_chosen_name_can_be_reused_after_its_resource_is_removed() {
     check(
         "create containers/c container maxNrOfInstances=1
          create containers/c container
@@ -237,7 +237,7 @@ fn a_chosen_name_is_free_again_once_its_owner_is_gone() {
 }
 
 #[test]
-fn deleting_an_end_moves_it_to_its_neighbour() {
+fn deleting_the_oldest_or_latest_instance_moves_the_pointer_to_its_neighbor() {
     check(
         "create containers/c container
          instance containers/c a
@@ -263,7 +263,7 @@ fn deleting_an_end_moves_it_to_its_neighbour() {
 }
 
 #[test]
-fn a_subscriber_hears_the_present_state_then_every_change_then_the_end() {
+fn a_subscriber_receives_the_current_state_every_change_and_a_final_notification() {
     check(
         "create containers/c container
          create containers/c/contentInstances/subscriptions/s subscription
@@ -303,7 +303,7 @@ fn a_subscriber_hears_the_present_state_then_every_change_then_the_end() {
 }
 
 #[test]
-fn criteria_decide_what_a_subscriber_hears() {
+fn filter_criteria_select_the_notifications() {
     check(
         "create containers/c container
          create containers/c/contentInstances/subscriptions/big subscription filter.sizeFrom=2
@@ -346,7 +346,7 @@ fn criteria_decide_what_a_subscriber_hears() {
 }
 
 #[test]
-fn a_subscription_ends_in_its_own_way() {
+fn the_final_notification_depends_on_why_a_subscription_ends() {
     check(
         "create containers/c container
          create containers/c/subscriptions/own subscription
@@ -387,7 +387,7 @@ fn a_subscription_ends_in_its_own_way() {
 }
 
 #[test]
-fn what_is_due_goes_with_everything_below() {
+fn an_expired_resource_is_deleted_with_its_descendants() {
     check(
         "create applications/a application expirationTime=3000
          create applications/a/containers/c container expirationTime=5000 maxInstanceAge=1000
@@ -417,7 +417,7 @@ fn what_is_due_goes_with_everything_below() {
 }
 
 #[test]
-fn an_update_replaces_what_may_be_written_and_nothing_else() {
+fn an_update_replaces_only_writable_attributes() {
     check(
         "create containers/c container maxNrOfInstances=9 searchStrings=a,b
          instance containers/c a
@@ -444,8 +444,8 @@ fn an_update_replaces_what_may_be_written_and_nothing_else() {
          Ok
          c count=1 bytes=1 oldest=3 latest=3
          BadRequest; creationTime: cannot be written
-         PreconditionFailed; If-Match: does not hold
-         BadRequest; not the type of the addressed resource
+         PreconditionFailed; If-Match: precondition failed
+         BadRequest; the body does not have the type of the addressed resource
          Created; right changed
          Ok; right changed
          Ok; right changed",
@@ -453,7 +453,7 @@ fn an_update_replaces_what_may_be_written_and_nothing_else() {
 }
 
 #[test]
-fn a_root_collection_hears_of_its_members_once() {
+fn changes_to_a_root_collection_are_deduplicated() {
     check(
         "create applications/subscriptions/s subscription
          changed 5
@@ -477,7 +477,7 @@ fn a_root_collection_hears_of_its_members_once() {
 }
 
 #[test]
-fn a_queue_that_is_started_anew_repeats_no_sequence() {
+fn a_recreated_queue_does_not_reuse_sequences() {
     let mut shard = Shard::default();
     let subscription = "containers/c/subscriptions/s";
     shard.apply(support::create("containers/c", ResourceType::Container, &[]));
@@ -486,18 +486,18 @@ fn a_queue_that_is_started_anew_repeats_no_sequence() {
     shard.apply(support::delete(subscription));
     shard.at = Timestamp(shard.at.0 + 1);
     shard.apply(support::create(subscription, ResourceType::Subscription, &[]));
-    // A late acknowledgement for a delivery that was under way when the subscription was deleted.
+    // A late acknowledgment of a delivery that was in flight when the subscription was deleted.
     shard.apply(Operation::Acknowledge { queue: path(subscription), up_to: old.sequence });
     assert_eq!(shard.said(&path(subscription)), ["container"]);
 }
 
 #[test]
-fn a_full_queue_ends_its_subscription_and_keeps_what_it_has() {
+fn a_full_queue_ends_its_subscription_but_keeps_its_entries() {
     let mut shard = Shard::default();
     let subscription = "containers/c/contentInstances/subscriptions/s";
     shard.apply(support::create("containers/c", ResourceType::Container, &[("maxNrOfInstances", "1")]));
     shard.apply(support::create(subscription, ResourceType::Subscription, &[]));
-    // Two of these instances exceed the size of one notify, so each has an entry of its own.
+    // Two of these instances exceed the size limit of a notification, so each gets its own entry.
     let large = support::instance("containers/c", None, &"x".repeat(600_000));
     for _ in 1..banyan_model::outbox::ENTRIES_MAX {
         shard.apply(large.clone());
@@ -513,7 +513,7 @@ fn a_full_queue_ends_its_subscription_and_keeps_what_it_has() {
 }
 
 #[test]
-fn a_subscriber_that_wants_time_between_notifies_is_told_the_newest_state_only() {
+fn a_rate_limited_subscriber_receives_only_the_newest_state() {
     check(
         "create containers/c container
          create containers/c/subscriptions/s subscription minimalTimeBetweenNotifications=1000
@@ -549,7 +549,7 @@ fn a_subscriber_that_wants_time_between_notifies_is_told_the_newest_state_only()
 }
 
 #[test]
-fn what_takes_the_place_of_a_delivery_under_way_is_not_acknowledged_with_it() {
+fn acknowledging_a_delivery_does_not_remove_the_entry_that_replaced_it() {
     let mut shard = Shard::default();
     let subscription = "containers/c/subscriptions/s";
     let timed = [("minimalTimeBetweenNotifications", "1000")];
@@ -565,18 +565,18 @@ fn what_takes_the_place_of_a_delivery_under_way_is_not_acknowledged_with_it() {
     update(&mut shard, "a");
     let second = shard.queue(&path(subscription));
     assert_eq!(second.len(), 1);
-    assert_eq!(second[0].at, first.at, "it waits as long as what it replaced");
+    assert_eq!(second[0].at, first.at, "the new entry inherits the time of the replaced entry");
     update(&mut shard, "b");
     shard.apply(Operation::Acknowledge { queue: path(subscription), up_to: second[0].sequence });
     let left = shard.queue(&path(subscription));
     let Some(Body::Representation(whole)) = next_notify(&shard.scl, &left).map(|notify| notify.body) else {
-        panic!("the newest state is still owed")
+        panic!("the newest state must still be queued")
     };
     assert_eq!(whole.get("searchStrings"), Some(&Value::List(vec!["b".into()])));
 }
 
 #[test]
-fn above_their_bounds_states_replace_each_other_and_instances_wait_by_reference() {
+fn above_the_limits_states_are_coalesced_and_instances_are_queued_by_reference() {
     use banyan_model::outbox::{COPIES_MAX, STATES_MAX};
     let mut shard = Shard::default();
     shard.apply(support::create("containers/c", ResourceType::Container, &[("maxNrOfInstances", "2")]));
@@ -614,7 +614,7 @@ fn above_their_bounds_states_replace_each_other_and_instances_wait_by_reference(
         })
         .collect();
     assert_eq!((waiting.len() as u64, stored), (COPIES_MAX + 2, vec![100, 51]));
-    // Of the instances queued by reference, the two that still exist are notified.
+    // Only two of the instances that were queued by reference still exist, so only those two are sent.
     let told = |entry: &OutboxEntry| {
         let Message::Notify { notification, .. } = &entry.message else { panic!("a notify") };
         let notification =
@@ -632,7 +632,7 @@ fn above_their_bounds_states_replace_each_other_and_instances_wait_by_reference(
 }
 
 #[test]
-fn subscriptions_are_found_by_the_right_that_governs_what_they_watch() {
+fn subscriptions_are_indexed_by_the_access_right_of_the_subscribed_to_resource() {
     check(
         "create containers/c container accessRightID=/m2m/accessRights/r
          create containers/c/subscriptions/s subscription
@@ -670,7 +670,7 @@ fn subscriptions_are_found_by_the_right_that_governs_what_they_watch() {
 }
 
 #[test]
-fn a_notify_knows_how_many_led_to_it() {
+fn a_notification_carries_its_hop_count() {
     let mut shard = Shard::default();
     let subscription = path("containers/c/contentInstances/subscriptions/s");
     shard.apply(support::create("containers/c", ResourceType::Container, &[]));
@@ -687,7 +687,7 @@ fn a_notify_knows_how_many_led_to_it() {
 }
 
 #[test]
-fn what_waits_is_held_back_as_long_as_all_of_it_may_wait() {
+fn delivery_is_delayed_only_while_every_entry_tolerates_the_delay() {
     let mut shard = Shard::default();
     let subscription = path("containers/c/contentInstances/subscriptions/s");
     shard.apply(support::create("containers/c", ResourceType::Container, &[]));
@@ -706,19 +706,19 @@ fn what_waits_is_held_back_as_long_as_all_of_it_may_wait() {
     };
     assert_eq!(held_until(&tolerant(Some(9_000)), None), Some(Timestamp(9_000)));
     let both = tolerant(Some(5_000));
-    assert_eq!(held_until(&both, None), Some(Timestamp(5_000)), "as long as the one that may wait least");
+    assert_eq!(held_until(&both, None), Some(Timestamp(5_000)), "the earliest deadline applies");
     assert_eq!(held_until(&both, Some(Timestamp(4_000))), Some(Timestamp(4_000)));
     let all = tolerant(None);
-    assert_eq!(held_until(&all, None), None, "one may not wait");
+    assert_eq!(held_until(&all, None), None, "one instance tolerates no delay");
     assert_eq!(
         held_until(&all, Some(Timestamp(4_000))),
         Some(Timestamp(4_000)),
-        "the subscriber waits for it"
+        "the subscription's delayTolerance applies"
     );
 }
 
 #[test]
-fn an_accessor_is_told_alone_and_only_when_it_changes() {
+fn an_accessor_notifies_only_the_selected_attribute_and_only_when_it_changes() {
     check(
         "create containers/c container searchStrings=a,b maxNrOfInstances=3
          create containers/c/subscriptions/strings subscription filter.attributeAccessor=searchStrings
@@ -758,7 +758,7 @@ fn an_accessor_is_told_alone_and_only_when_it_changes() {
 }
 
 #[test]
-fn the_first_notify_of_instances_holds_the_newest_that_fit() {
+fn the_first_notification_contains_the_newest_instances_that_fit() {
     let mut shard = Shard::default();
     shard.apply(support::create("containers/c", ResourceType::Container, &[]));
     for n in 0..150 {
@@ -771,7 +771,7 @@ fn the_first_notify_of_instances_holds_the_newest_that_fit() {
     let first = |shard: &mut Shard, name: &str, criteria: &[(&str, &str)]| {
         let subscription = path(&format!("containers/c/contentInstances/subscriptions/{name}"));
         shard.apply(support::create(&subscription.to_string(), ResourceType::Subscription, criteria));
-        // A later instance belongs to another notify.
+        // A later instance belongs to a separate notification.
         shard.apply(support::instance("containers/c", None, "xxx"));
         let promised = shard.queue(&subscription).remove(0);
         let Message::Notify { notification, .. } = promised.message else { panic!("a notify") };
@@ -796,7 +796,7 @@ fn the_first_notify_of_instances_holds_the_newest_that_fit() {
 }
 
 #[test]
-fn a_request_is_applied_once_and_answered_the_same() {
+fn a_retried_request_is_applied_once_and_gets_the_same_response() {
     let mut shard = Shard::default();
     let id = |sequence, acked_below| RequestId { session: 9, sequence, acked_below };
     let create = || support::create("containers/c", ResourceType::Container, &[]);
@@ -827,7 +827,7 @@ fn a_request_is_applied_once_and_answered_the_same() {
 }
 
 #[test]
-fn a_leader_whose_clock_is_ahead_forgets_nobody_who_still_waits() {
+fn a_leader_whose_clock_is_ahead_does_not_expire_active_sessions() {
     let mut shard = Shard::default();
     let id = RequestId { session: 9, sequence: 1, acked_below: 1 };
     let create = || support::create("containers/c", ResourceType::Container, &[]);
@@ -837,15 +837,15 @@ fn a_leader_whose_clock_is_ahead_forgets_nobody_who_still_waits() {
     assert_eq!(
         shard.apply_as(id, create()).replayed.unwrap(),
         "Created",
-        "it is sent again to the next leader"
+        "the client retries at the next leader"
     );
     shard.at = Timestamp(shard.at.0 + 16 * 60_000);
     shard.apply(Operation::Expire);
-    assert!(!shard.memory.records.contains_key(&Key::session(9)), "nobody has heard of it since");
+    assert!(!shard.memory.records.contains_key(&Key::session(9)), "the session has been idle since then");
 }
 
 #[test]
-fn a_thousand_due_resources_go_in_several_commands() {
+fn many_expired_resources_are_deleted_in_several_commands() {
     let mut shard = Shard::default();
     for n in 0..600 {
         let at = format!("applications/a{n}");
@@ -861,7 +861,7 @@ fn a_thousand_due_resources_go_in_several_commands() {
 }
 
 #[test]
-fn one_notify_carries_a_run_of_instances() {
+fn one_notification_carries_a_batch_of_instances() {
     let mut shard = Shard::default();
     let subscription = path("containers/c/contentInstances/subscriptions/s");
     shard.apply(support::create("containers/c", ResourceType::Container, &[]));

@@ -1,4 +1,4 @@
-//! The queue of a channel: a message sent to the contact is returned to polls until its receipt is confirmed.
+//! Channel queues: polls return a message that was sent to the contact until its receipt is confirmed.
 
 use crate::support::{Shard, create, delete, path, status};
 use banyan_model::{
@@ -44,7 +44,7 @@ fn texts(shard: &Shard) -> Vec<String> {
 }
 
 #[test]
-fn what_is_sent_to_the_contact_waits_in_order_until_it_was_taken() {
+fn messages_are_queued_in_order_until_their_receipt_is_confirmed() {
     let mut shard = shard();
     for text in ["one", "two", "three"] {
         let sent = shard.apply(notify(text));
@@ -53,7 +53,7 @@ fn what_is_sent_to_the_contact_waits_in_order_until_it_was_taken() {
     }
     let waited = waiting(&shard);
     assert_eq!(texts(&shard), ["one", "two", "three"]);
-    // Two simultaneous polls may be confirmed in any order.
+    // Two concurrent polls can be confirmed in either order.
     shard.apply(Operation::Taken { channel: path(CHANNEL), sequence: waited[1].0 });
     assert_eq!(texts(&shard), ["one", "three"]);
     let again = shard.apply(Operation::Taken { channel: path(CHANNEL), sequence: waited[1].0 });
@@ -66,7 +66,7 @@ fn what_is_sent_to_the_contact_waits_in_order_until_it_was_taken() {
 }
 
 #[test]
-fn a_full_queue_takes_nothing_and_an_empty_one_any_message() {
+fn a_full_queue_rejects_messages_and_an_empty_one_accepts_any_size() {
     let mut shard = shard();
     let large = "x".repeat(500);
     assert_eq!(status(&shard.apply(notify(&large))), StatusCode::Ok);
@@ -79,11 +79,11 @@ fn a_full_queue_takes_nothing_and_an_empty_one_any_message() {
     for _ in 0..3 {
         assert_eq!(status(&shard.apply(notify("small"))), StatusCode::Ok);
     }
-    assert_eq!(status(&shard.apply(notify("small"))), StatusCode::ServiceUnavailable, "three may wait");
+    assert_eq!(status(&shard.apply(notify("small"))), StatusCode::ServiceUnavailable, "the limit is three messages");
 }
 
 #[test]
-fn the_queue_goes_with_its_channel_and_a_new_one_repeats_no_sequence() {
+fn the_queue_is_deleted_with_its_channel_and_sequences_are_not_reused() {
     let mut shard = shard();
     let before = shard.memory.records.len();
     shard.apply(notify("one"));
@@ -93,7 +93,7 @@ fn the_queue_goes_with_its_channel_and_a_new_one_repeats_no_sequence() {
     assert_eq!(
         shard.memory.records.len(),
         before - 2,
-        "channel, its place in the index, queue and its count"
+        "the channel, its index entry, its messages and its queue state are deleted"
     );
     assert_eq!(status(&shard.apply(notify("late"))), StatusCode::NotFound);
 
@@ -106,7 +106,7 @@ fn the_queue_goes_with_its_channel_and_a_new_one_repeats_no_sequence() {
 }
 
 #[test]
-fn nothing_but_a_channel_has_a_queue() {
+fn only_a_channel_has_a_queue() {
     let mut shard = shard();
     let Operation::Enqueue { message, limits, .. } = notify("one") else { panic!() };
     let sent = shard.apply(Operation::Enqueue { channel: path("/applications/a"), message, limits });

@@ -1,4 +1,4 @@
-//! Deferred requests: accepted once, answered once, kept for their time, and counted meanwhile.
+//! Asynchronous requests: each is accepted once, gets one response, and counts toward the limits until it expires.
 
 use crate::support::{Shard, issuer, status};
 use banyan_model::{
@@ -60,7 +60,7 @@ fn kept(shard: &Shard) -> [(u64, u64); 2] {
     })
 }
 
-/// Returns the sequence of the only entry waiting to be carried out.
+/// Returns the sequence of the only entry that is waiting to be executed.
 fn waiting(shard: &Shard, id: &str) -> u64 {
     let queue = shard.queue(&place(id));
     let [entry] = queue.as_slice() else { panic!("{queue:?}") };
@@ -70,7 +70,7 @@ fn waiting(shard: &Shard, id: &str) -> u64 {
 }
 
 #[test]
-fn a_request_is_accepted_once_and_its_answer_is_kept_for_its_lifetime() {
+fn a_request_is_accepted_once_and_its_response_is_stored_for_its_lifetime() {
     let mut shard = Shard::default();
     let first = defer(&mut shard, "1", None);
     assert_eq!(status(&first), StatusCode::Accepted);
@@ -80,19 +80,19 @@ fn a_request_is_accepted_once_and_its_answer_is_kept_for_its_lifetime() {
 
     let again = defer(&mut shard, "1", None);
     assert_eq!(status(&again), StatusCode::Accepted);
-    assert!(again.changes.is_empty(), "a repetition is no second request");
+    assert!(again.changes.is_empty(), "a retry is not a new request");
 
     let answered = answer(&mut shard, "1", sequence, b"done");
     let expires = Timestamp(shard.at.0 + LIFETIME_MS as i64);
     assert_eq!(answered.effects, [Effect::Due(expires)]);
-    assert!(shard.queue(&place("1")).is_empty(), "it is not carried out again");
+    assert!(shard.queue(&place("1")).is_empty(), "the request is not executed again");
     assert_eq!(stored(&shard, "1").unwrap().answer.as_deref(), Some(&b"done"[..]));
     assert_eq!(kept(&shard), [(1, 4), (1, 4)]);
 
     let late = answer(&mut shard, "1", sequence, b"done by another leader");
-    assert!(late.changes.is_empty(), "the first answer is the answer");
+    assert!(late.changes.is_empty(), "the first response wins");
     let again = defer(&mut shard, "1", None);
-    assert!(again.changes.is_empty(), "answered is not new");
+    assert!(again.changes.is_empty(), "a completed request is still deduplicated");
 
     shard.at = Timestamp(expires.0 - 1);
     shard.apply(Operation::Expire);
@@ -102,13 +102,13 @@ fn a_request_is_accepted_once_and_its_answer_is_kept_for_its_lifetime() {
     assert_eq!(stored(&shard, "1"), None);
     assert_eq!(kept(&shard), [(0, 0), (0, 0)]);
 
-    // After that, the same id is a new request with a number of its own.
+    // After expiry, the same id starts a new request with a new number.
     defer(&mut shard, "1", None);
     assert!(waiting(&shard, "1") > sequence);
 }
 
 #[test]
-fn an_answer_with_a_contact_is_kept_until_it_was_sent_and_for_its_lifetime_after_that() {
+fn the_lifetime_of_a_response_with_a_contact_starts_at_delivery() {
     let mut shard = Shard::default();
     defer(&mut shard, "1", Some("http://dash.example.org/async"));
     let sequence = waiting(&shard, "1");
@@ -127,7 +127,7 @@ fn an_answer_with_a_contact_is_kept_until_it_was_sent_and_for_its_lifetime_after
 
     shard.at = Timestamp(5_500);
     shard.apply(acknowledge);
-    assert_eq!(stored(&shard, "1").unwrap().expires, Some(Timestamp(6_000)), "sent is sent once");
+    assert_eq!(stored(&shard, "1").unwrap().expires, Some(Timestamp(6_000)), "the acknowledgment is idempotent");
     shard.at = Timestamp(6_000);
     shard.apply(Operation::Expire);
     assert_eq!(stored(&shard, "1"), None);
@@ -136,7 +136,7 @@ fn an_answer_with_a_contact_is_kept_until_it_was_sent_and_for_its_lifetime_after
 }
 
 #[test]
-fn what_an_entity_and_a_shard_may_keep_is_bounded() {
+fn stored_requests_are_limited_per_entity_and_per_shard() {
     let mut shard = Shard::default();
     for id in ["1", "2", "3"] {
         assert_eq!(status(&defer(&mut shard, id, None)), StatusCode::Accepted);
@@ -146,7 +146,7 @@ fn what_an_entity_and_a_shard_may_keep_is_bounded() {
     assert!(full.response.info.starts_with("X-etsi-correlationID: 3 asynchronous requests of this entity"));
     assert!(full.response.retry_after_ms.is_some());
     assert!(full.changes.is_empty());
-    assert_eq!(status(&defer(&mut shard, "1", None)), StatusCode::Accepted, "known ones are no more");
+    assert_eq!(status(&defer(&mut shard, "1", None)), StatusCode::Accepted, "a retry does not count");
 
     let sequence = waiting(&shard, "1");
     answer(&mut shard, "1", sequence, &[b'x'; 90]);
@@ -158,7 +158,7 @@ fn what_an_entity_and_a_shard_may_keep_is_bounded() {
     large.request = Bytes::from(vec![0; 90]);
     let refused = shard.apply(Operation::Defer(large.clone()));
     assert_eq!(status(&refused), StatusCode::ServiceUnavailable);
-    assert!(refused.response.info.contains("would take 108 octets, 100 are allowed"));
+    assert!(refused.response.info.contains("would take 108 bytes, 100 are allowed"));
 
     let mut others = deferral("6", None);
     others.limits.shard = limits(2, 1_000);
@@ -182,12 +182,12 @@ fn another_request_under_the_same_id_is_a_conflict() {
 }
 
 #[test]
-fn every_request_is_carried_out_under_an_id_of_its_own_that_its_leader_does_not_choose() {
+fn every_request_is_executed_under_a_unique_id_that_is_independent_of_the_leader() {
     let mut shard = Shard::default();
     defer(&mut shard, "1", None);
     defer(&mut shard, "2", None);
     let ids = ["1", "2"].map(|id| deferred::request_id(ShardId(3), &stored(&shard, id).unwrap()));
-    assert_eq!(ids[0].session, ids[1].session, "few sessions");
+    assert_eq!(ids[0].session, ids[1].session, "requests of one shard share a session");
     assert_ne!(ids[0].sequence, ids[1].sequence);
     assert_ne!(ids[0].session, 0);
     let elsewhere = deferred::request_id(ShardId(4), &stored(&shard, "1").unwrap());
@@ -209,7 +209,7 @@ fn first(shard: &Shard, target: &str) -> Option<String> {
 }
 
 #[test]
-fn what_is_stored_for_an_scl_goes_by_category_and_then_in_the_order_of_acceptance() {
+fn stored_requests_are_forwarded_by_category_and_then_in_order_of_acceptance() {
     let mut shard = Shard::default();
     for (id, target, rcat) in
         [("low", "gw", 0), ("one", "gw", 3), ("two", "gw", 3), ("other", "gw2", 0), ("urgent", "gw", 7)]
@@ -228,7 +228,7 @@ fn what_is_stored_for_an_scl_goes_by_category_and_then_in_the_order_of_acceptanc
         assert_eq!(
             stored(&shard, id).unwrap().expires,
             Some(Timestamp(50_000)),
-            "kept while it may be asked for"
+            "the response is stored until keep_until"
         );
     }
     let sequence = waiting(&shard, "other");
@@ -240,7 +240,7 @@ fn what_is_stored_for_an_scl_goes_by_category_and_then_in_the_order_of_acceptanc
 }
 
 #[test]
-fn a_category_that_is_full_refuses_and_keeps_what_it_has() {
+fn a_full_category_rejects_new_requests_and_keeps_the_stored_ones() {
     let mut shard = Shard::default();
     for id in ["1", "2"] {
         assert_eq!(status(&store(&mut shard, id, "gw", 3, 2)), StatusCode::Accepted);
@@ -252,7 +252,7 @@ fn a_category_that_is_full_refuses_and_keeps_what_it_has() {
     assert_eq!(
         status(&store(&mut shard, "4", "gw", 4, 2)),
         StatusCode::Accepted,
-        "another category has room"
+        "another category has capacity"
     );
     let counted = |shard: &Shard, rcat: usize| deferred::stored(&shard.memory).unwrap()[rcat].1.entries;
     assert_eq!((counted(&shard, 3), counted(&shard, 4)), (2, 1));

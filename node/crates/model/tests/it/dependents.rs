@@ -1,4 +1,4 @@
-//! Shards that are told when an accessRight, or a holder that it names, changes.
+//! Dependent shards, which are notified when an accessRight or one of its holders changes.
 
 use crate::support::{Shard, create, delete, path, representation, status};
 use banyan_model::{
@@ -6,8 +6,8 @@ use banyan_model::{
     primitive::Conditions,
 };
 
-/// Applies the steps to a resource with one dependent, and compares how many entries wait for the dependent after each. They are
-/// acknowledged before the next step.
+/// Applies the steps to a resource with one dependent, and checks the number of entries queued for the dependent after
+/// each step. The entries are acknowledged before the next step.
 fn check(resource: &str, steps: &[(Operation, usize)]) {
     let mut shard = Shard::default();
     let dependent = Dependent { resource: path(resource), right: path("accessRights/r"), shard: ShardId(7) };
@@ -41,7 +41,7 @@ fn assign(group: &str, members: &[&str]) -> Operation {
 }
 
 #[test]
-fn a_dependent_is_told_once_it_is_known_and_when_permissions_change() {
+fn a_dependent_is_notified_when_it_is_added_and_when_permissions_change() {
     let right = ResourceType::AccessRight;
     let at = "accessRights/r";
     check(
@@ -60,7 +60,7 @@ fn a_dependent_is_told_once_it_is_known_and_when_permissions_change() {
 }
 
 #[test]
-fn a_dependent_is_told_of_the_members_of_a_group_and_the_end_of_an_scl() {
+fn a_dependent_is_notified_of_group_membership_changes_and_scl_deletion() {
     let group = ResourceType::Group;
     let at = "groups/g";
     check(
@@ -88,7 +88,7 @@ fn a_dependent_is_told_of_the_members_of_a_group_and_the_end_of_an_scl() {
 }
 
 #[test]
-fn a_change_while_a_dependent_is_told_is_told_again() {
+fn a_change_during_a_delivery_notifies_the_dependent_again() {
     let mut shard = Shard::default();
     let at = "accessRights/r";
     let right = ResourceType::AccessRight;

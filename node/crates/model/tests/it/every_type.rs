@@ -1,4 +1,4 @@
-//! Creates a resource of every type with requests, at a place allowed by tree.csv.
+//! Creates a resource of every type through requests, at a location that tree.csv allows.
 //!
 //! `node/crates/codec/tests/it` uses this file too, to check the documents of each type.
 
@@ -16,7 +16,7 @@ use banyan_model::{
 };
 use std::collections::{HashSet, VecDeque};
 
-/// One SCL in memory, with requests from an issuer that may do everything.
+/// An in-memory SCL that receives requests from an issuer with full access.
 pub(crate) struct World {
     pub(crate) memory: Memory,
     pub(crate) scl: Scl,
@@ -32,7 +32,7 @@ impl World {
         World { memory: Memory::default(), scl, policy, requests: 0 }
     }
 
-    /// Sends a request through every step except authorisation.
+    /// Sends a request through every step except authorization.
     pub(crate) fn send(&mut self, method: Method, target: &Path, body: Body) -> ResponsePrimitive {
         self.requests += 1;
         let (response, changes) = self.answer(&self.memory, method, target, body);
@@ -40,7 +40,7 @@ impl World {
         response
     }
 
-    /// Returns the answer to a request and the changes, read through a view of the memory.
+    /// Returns the response to a request and the resulting changes, reading the tree through `view`.
     pub(crate) fn answer<V: TreeView>(
         &self,
         view: &V,
@@ -71,7 +71,7 @@ impl World {
         }
     }
 
-    /// Returns the target of a request, or the refusal.
+    /// Returns the target of a request, or the rejection.
     pub(crate) fn admitted(&self, method: Method, target: &Path) -> Result<Target, banyan_model::Refusal> {
         let issuer = Entity("/m2m/applications/tester".into());
         let request = RequestPrimitive::new(method, target.clone(), issuer);
@@ -79,7 +79,7 @@ impl World {
         admission.map(|admission| admission.target)
     }
 
-    /// Returns the resource as a RETRIEVE shows it.
+    /// Returns the representation that a RETRIEVE returns.
     pub(crate) fn shown(&mut self, target: &Path) -> Representation {
         let response = self.send(Method::Retrieve, target, Body::None);
         match response.body {
@@ -102,10 +102,10 @@ impl World {
     }
 
     fn path(&self, uri: &str) -> Path {
-        self.scl.local_path(uri).expect("the answer names a resource of this SCL")
+        self.scl.local_path(uri).expect("the response names a resource of this SCL")
     }
 
-    /// Creates a resource of this type, with everything above it, and returns its path.
+    /// Creates a resource of this type and its ancestors, and returns its path.
     pub(crate) fn make(&mut self, wanted: ResourceType) -> Path {
         let holder = self.holder(wanted);
         match wanted {
@@ -140,7 +140,7 @@ impl World {
 
     fn make_in(&mut self, holder: &Path, of: ResourceType) -> Path {
         if of == ResourceType::ExecInstance {
-            let command = holder.parent().expect("execInstances stands below a mgmtCmd");
+            let command = holder.parent().expect("execInstances is a child of a mgmtCmd");
             let response = self.send(Method::Execute, &command, Body::None);
             assert_eq!(response.status, StatusCode::Accepted, "{}", response.info);
             return self.path(&response.resource_uri.expect("an execInstance was made"));

@@ -1,4 +1,5 @@
-//! The cost of placing many shards on many nodes: questions of a plan, and rounds until a grown cluster is level.
+//! The cost of placing many shards on many nodes: leader lookups per plan, and rounds until an expanded cluster is
+//! balanced.
 
 use banyan_model::placement::{MoveLimits, NodeEligibility, NodeId, Shard, ShardLeader, ShardMap, plan};
 use std::{
@@ -15,7 +16,7 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// Founds a cluster, to which the other nodes are then added. Each node is in one of three zones.
+    /// Initializes a cluster and then adds the remaining nodes. Each node is in one of three zones.
     fn grown(founders: u64, nodes: u64, shards: u64) -> Cluster {
         let founders: Vec<NodeId> = (1..=founders).map(NodeId).collect();
         let eligibility = |node: u64| {
@@ -26,7 +27,7 @@ impl Cluster {
         Cluster { shards: ShardMap::found(shards, &founders, 3).shards, nodes }
     }
 
-    /// Plans once. Returns how often the plan asked for a leader, and the number of shards that begin to move.
+    /// Runs the planner once. Returns the number of leader lookups and the number of moves started.
     fn plan(&mut self) -> (usize, usize) {
         let questions = Cell::new(0);
         let planned = plan(self.shards.clone(), &self.nodes, LIMITS, |shard| {
@@ -48,7 +49,7 @@ impl Cluster {
         (questions.get(), received.values().sum())
     }
 
-    /// Lets all moves arrive, and the nodes remove what they lost in the round before.
+    /// Completes all moves, and lets the nodes delete the replicas that they lost in the previous round.
     fn arrive(&mut self) {
         for shard in &mut self.shards {
             shard.former.clear();
@@ -68,11 +69,11 @@ impl Cluster {
 }
 
 #[test]
-fn a_plan_looks_at_each_shard_once_however_many_it_moves() {
+fn a_plan_looks_up_each_leader_once_regardless_of_the_number_of_moves() {
     let mut cluster = Cluster::grown(3, 1_000, 100_000);
     let (questions, moves) = cluster.plan();
-    assert_eq!((questions, moves), (100_000, 24), "each founder sends eight");
-    // The whole cluster is there, and a fifth of it is emptied.
+    assert_eq!((questions, moves), (100_000, 24), "each initial member sends eight replicas");
+    // The cluster starts at its full size, and a fifth of the nodes are drained.
     let mut cluster = Cluster::grown(1_000, 1_000, 100_000);
     for (_, node) in cluster.nodes.iter_mut().filter(|(node, _)| node.0 % 5 == 0) {
         (node.takes, node.keeps) = (false, false);

@@ -1,4 +1,4 @@
-//! Behaviour of single types beyond their tables: online status, groups, execution, quotas.
+//! Type-specific behavior that the tables do not cover: online status, groups, execution, quotas.
 
 use crate::every_type::{World, minimal};
 use StatusCode::{BadRequest, Created, Forbidden, NotFound, Ok as Done};
@@ -23,7 +23,7 @@ fn list(items: &[&str]) -> Value {
     Value::List(items.iter().map(|item| (*item).to_owned()).collect())
 }
 
-/// A representation with the mandatory attributes and these.
+/// Returns a representation with the mandatory attributes and the given ones.
 fn with(of: ResourceType, attributes: &[(&'static str, Value)]) -> Body {
     let mut whole = minimal(of, |attribute| attribute.create);
     attributes.iter().for_each(|(name, value)| whole.set(name, value.clone()));
@@ -47,7 +47,7 @@ fn counted(world: &World, at: &str) -> Option<u64> {
 }
 
 #[test]
-fn an_scl_is_as_online_as_its_m2m_pocs() {
+fn the_online_status_of_an_scl_follows_its_m2m_pocs() {
     let mut world = World::new();
     assert_eq!(create(&mut world, "scls", with(ResourceType::Scl, &[("sclId", text("s"))])), Created);
     let is = |world: &mut World, status: &str, capable: bool| {
@@ -93,7 +93,7 @@ fn an_scl_is_as_online_as_its_m2m_pocs() {
 }
 
 #[test]
-fn a_group_keeps_each_member_once_and_no_more_than_it_wants() {
+fn a_group_deduplicates_its_members_and_enforces_its_limit() {
     let mut world = World::new();
     let group = |members: &[&str], most: i64| {
         let attributes =
@@ -123,7 +123,7 @@ fn a_group_keeps_each_member_once_and_no_more_than_it_wants() {
 }
 
 #[test]
-fn an_update_keeps_what_every_response_has_and_nothing_stands_for() {
+fn an_update_keeps_mandatory_response_attributes_that_have_no_default() {
     let mut world = World::new();
     let command = with(ResourceType::MgmtCmd, &[("id", text("c")), ("cmdType", text("REBOOT"))]);
     assert_eq!(create(&mut world, "scls/mgmtObjs", command), Created);
@@ -133,7 +133,7 @@ fn an_update_keeps_what_every_response_has_and_nothing_stands_for() {
 }
 
 #[test]
-fn the_answer_to_an_update_says_nothing_of_members_rather_than_that_there_are_none() {
+fn an_update_response_omits_member_lists_instead_of_returning_empty_ones() {
     let mut world = World::new();
     assert_eq!(
         create(&mut world, "applications", with(ResourceType::Application, &[("appId", text("a"))])),
@@ -167,8 +167,8 @@ fn nothing_nests_deeper_than_can_be_addressed() {
         at.push_str("/subcontainers/d");
     };
     assert_eq!(refused.status, BadRequest);
-    assert!(refused.info.starts_with("id: stands too deep"), "{}", refused.info);
-    // The parts of the deepest container can still be addressed.
+    assert!(refused.info.starts_with("id: is nested too deeply"), "{}", refused.info);
+    // The children and attributes of the deepest container can still be addressed.
     let watched = format!("{at}/contentInstances/subscriptions");
     assert_eq!(create(&mut world, &watched, with(ResourceType::Subscription, &[("id", text("s"))])), Created);
     assert!(Path::parse(&format!("{watched}/s/filterCriteria/attributeAccessor")).is_some());
@@ -222,15 +222,15 @@ fn a_command_runs_once_for_each_execute_until_it_is_cancelled() {
 }
 
 #[test]
-fn an_action_is_reported_by_the_object_above_it() {
+fn the_parent_object_reports_the_status_of_an_action() {
     let mut world = World::new();
     let object = world.make(ResourceType::EtsiReboot);
     let action = minimal(ResourceType::RebootAction, |attribute| attribute.create);
     let action = world.create(&object, action).unwrap();
     assert_eq!(action.name(), Some("rebootAction"));
     assert_eq!(world.send(Method::Execute, &action.child("reboot"), Body::None).status, Done);
-    // The schema has no form for a running action, so the whole resource omits it; a request for the attribute alone
-    // shows it.
+    // The schema cannot represent a running action, so the full representation omits the status. Retrieving only the
+    // attribute returns it.
     assert_eq!(world.shown(&object).get("rebootActionStatus"), None);
     let Body::Attribute { value: Value::Struct(status), .. } =
         world.send(Method::Retrieve, &object.child("rebootActionStatus"), Body::None).body
@@ -239,7 +239,7 @@ fn an_action_is_reported_by_the_object_above_it() {
     };
     assert_eq!(status.get("action"), Some(&text(&format!("/m2m{}", action.child("reboot")))));
     assert_eq!(status.get("progress"), Some(&Value::Long(0)));
-    // These targets have no command, but resources can be created there: a POST without a body lacks the body.
+    // These targets are not executable but accept a CREATE, so a POST without a body fails with a missing body.
     for elsewhere in [action.clone(), action.child("accessRightID"), object.child("rebootLevel")] {
         let refused = world.send(Method::Execute, &elsewhere, Body::None).status;
         assert_eq!(refused, BadRequest, "{elsewhere}");
@@ -247,7 +247,7 @@ fn an_action_is_reported_by_the_object_above_it() {
 }
 
 #[test]
-fn management_objects_below_scls_go_with_all_that_stands_below() {
+fn management_objects_below_scls_are_deleted_with_their_descendants() {
     let mut world = World::new();
     let before = world.memory.clone();
     let object = with(ResourceType::EtsiFirmware, &[("id", text("fw"))]);
@@ -311,7 +311,7 @@ fn a_location_container_holds_instances_as_a_container_does() {
 }
 
 #[test]
-fn channels_and_who_is_polled_through_them() {
+fn a_subscription_is_synchronous_if_its_contact_is_a_channel() {
     let mut world = World::new();
     let application = with(ResourceType::Application, &[("appId", text("a"))]);
     assert_eq!(create(&mut world, "applications", application), Created);
@@ -336,7 +336,7 @@ fn channels_and_who_is_polled_through_them() {
 }
 
 #[test]
-fn what_nobody_wants_announced_says_so() {
+fn an_unannounced_resource_has_a_deactivated_announce_to() {
     let mut world = World::new();
     let container = with(ResourceType::Container, &[("id", text("c"))]);
     assert_eq!(create(&mut world, "containers", container), Created);
@@ -367,7 +367,7 @@ fn a_v1_gateway_registers_without_an_scl_type() {
 }
 
 #[test]
-fn quotas_refuse_or_clip_and_say_what() {
+fn quotas_clamp_values_or_reject_with_the_attribute_name() {
     let mut world = World::new();
     world.policy.instances_max = 5;
     world.policy.container_bytes_max = 100;

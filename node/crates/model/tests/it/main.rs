@@ -1,5 +1,5 @@
-//! The state machine from outside: scripted behaviour, random sequences compared with a naive tree, replicas that must
-//! agree.
+//! Integration tests of the state machine: scripted behavior, random command sequences compared with a naive tree, and
+//! agreement between replicas.
 #![allow(clippy::unwrap_used)]
 
 mod aggregation;

@@ -1,4 +1,4 @@
-//! The cost of one member, which must not depend on the number of members in the collection.
+//! The cost of an operation on one member, which must not depend on the size of the collection.
 
 use crate::every_type::{World, minimal};
 use banyan_model::{
@@ -51,7 +51,7 @@ fn named(of: ResourceType, name: &str) -> Body {
     Body::Representation(whole)
 }
 
-/// A collection at `at` with this many members of a type and one subscriber. All notifies are delivered.
+/// Returns a tree with a collection at `at` that has this many members, one subscription, and no pending notifications.
 fn filled(at: &str, of: ResourceType, members: usize) -> World {
     let mut world = World::new();
     let mut make =

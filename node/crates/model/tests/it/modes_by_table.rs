@@ -1,7 +1,7 @@
 //! Checks every row of attributes.csv and methods.csv with requests to a tree.
 //!
-//! The rows are read from the files, independently of the constants that the build generates. Another test changes each
-//! row and checks that the mismatch is noticed.
+//! The rows are read from the files, independently of the constants that the build generates. Another test mutates each
+//! row and checks that the mismatch is detected.
 
 use crate::every_type::{World, minimal, value};
 use banyan_model::{
@@ -13,13 +13,13 @@ use std::collections::BTreeMap;
 
 type Row = BTreeMap<String, String>;
 
-/// Rows that the SCL deliberately does not follow to the letter: (type, attribute, reason).
+/// Rows from which the SCL deliberately deviates: (type, attribute, reason).
 const LENIENT: [(&str, &str, &str); 2] = [
     ("scl", "sclType", "V1 has none: its absence means GSCL (D-1)"),
-    ("mgmtCmd", "execEnable", "the SCL puts the address in, which only it can know"),
+    ("mgmtCmd", "execEnable", "only the SCL knows the address, so it assigns the value"),
 ];
 
-/// Neither stored nor created: handled by the fan-out of groups and by cluster-wide discovery.
+/// Types that are neither stored nor created. Group fan-out and cluster-wide discovery handle them.
 const VIRTUAL: [ResourceType; 1] = [ResourceType::MembersContent];
 
 fn rows(file: &str) -> Vec<Row> {
@@ -45,7 +45,7 @@ fn attribute(row: &Row) -> &'static AttributeDef {
     of(row).attribute(&row["name"]).unwrap()
 }
 
-/// The setup for one type: a place to create its resources, and an existing one.
+/// The fixture for one type: a parent in which to create resources, and an existing resource.
 struct Ground {
     world: World,
     of: ResourceType,
@@ -164,7 +164,7 @@ impl Ground {
         let named = response.info.starts_with(&format!("{name}: "));
         match response.status {
             StatusCode::BadRequest if named => Ok(()),
-            status => Err(format!("{method:?} is not refused for {name}: {status:?} {}", response.info)),
+            status => Err(format!("{method:?} is not rejected for {name}: {status:?} {}", response.info)),
         }
     }
 }
@@ -188,7 +188,7 @@ fn ask(ground: &mut Ground, row: &Row, request: &str, mode: &str) -> Result<(), 
 }
 
 #[test]
-fn every_attribute_keeps_its_modes() {
+fn the_modes_of_every_attribute_are_enforced() {
     let rows = rows("attributes");
     let mut wrong = Vec::new();
     let mut walked = 0;
@@ -207,7 +207,7 @@ fn every_attribute_keeps_its_modes() {
 }
 
 #[test]
-fn a_row_that_said_otherwise_would_be_noticed() {
+fn a_mutated_row_is_detected() {
     let rows = rows("attributes");
     let mut missed = Vec::new();
     for of_type in types() {
@@ -235,7 +235,7 @@ fn a_row_that_said_otherwise_would_be_noticed() {
 }
 
 #[test]
-fn every_mandatory_attribute_is_shown() {
+fn every_mandatory_attribute_is_returned() {
     let rows = rows("attributes");
     let mut wrong = Vec::new();
     for of_type in types().filter(|of| !matches!(of, ResourceType::Discovery)) {
@@ -278,8 +278,8 @@ fn methods_wrong(world: &World, at: &Path, row: &Row) -> Vec<String> {
     let allowed = allowed(row);
     let mut wrong = Vec::new();
     for method in METHODS.map(|(method, _)| method).into_iter().chain([Method::Notify]) {
-        // Over HTTP an EXECUTE is a POST without a body, and a CREATE one with a body. If only the other one is allowed,
-        // the body is at fault.
+        // Over HTTP, an EXECUTE is a POST without a body, and a CREATE is a POST with a body. If only the other method
+        // is allowed, the error is about the body.
         let other = match method {
             Method::Execute => Some(Method::Create),
             Method::Create => Some(Method::Execute),
@@ -299,7 +299,7 @@ fn methods_wrong(world: &World, at: &Path, row: &Row) -> Vec<String> {
 }
 
 #[test]
-fn every_type_has_the_methods_of_the_table_and_allow_names_them() {
+fn every_type_supports_the_methods_in_the_table_and_lists_them_in_allow() {
     let rows = rows("methods");
     let mut wrong = Vec::new();
     for of_type in types() {

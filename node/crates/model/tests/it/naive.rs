@@ -1,4 +1,4 @@
-//! A tree written without regard to cost: a second implementation of the rules to compare with.
+//! A naive tree: an unoptimized second implementation of the rules, used as a test oracle.
 
 use banyan_model::StatusCode;
 use std::collections::BTreeMap;
@@ -95,7 +95,7 @@ impl Naive {
             }
             Step::End { path, told } => {
                 if self.nodes.contains_key(*path) {
-                    // The subscriber may no longer read the waiting entries.
+                    // The subscriber is no longer allowed to read the pending entries.
                     self.queues.remove(*path);
                     self.end(path, told.then_some("final PermissionDenied"));
                 }
@@ -273,7 +273,7 @@ impl Naive {
         .to_owned()
     }
 
-    /// A collection exists together with the resource above it, or belongs to sclBase.
+    /// A collection exists if its parent resource exists or if it belongs to sclBase.
     fn collection_exists(&self, collection: &str) -> bool {
         let mut above = collection;
         while !above.is_empty() {

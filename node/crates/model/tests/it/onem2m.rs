@@ -1,4 +1,4 @@
-//! The tables of oneM2M against those of the standard, and names in both directions.
+//! Compares the oneM2M tables with those of the standard, and checks that names round-trip.
 
 use banyan_model::{
     Path,
@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 type Row = BTreeMap<String, String>;
 
 #[test]
-fn types_and_attributes_are_those_of_the_standard() {
+fn types_and_attributes_match_the_standard() {
     let Some(folder) = banyan_testkit::skip::shared("onem2m/tables") else { return };
     let rows = |file: &str| -> Vec<Row> {
         csv::Reader::from_path(folder.join(file)).unwrap().deserialize().map(Result::unwrap).collect()
@@ -57,7 +57,7 @@ fn types_and_attributes_are_those_of_the_standard() {
 
 proptest! {
     #[test]
-    fn a_name_comes_back_from_its_path_and_from_its_id(
+    fn a_name_round_trips_through_its_path_and_its_id(
         collection in select(vec!["containers", "groups", "accessRights", "subscriptions"]),
         name in prop_oneof!["[A-Za-z0-9][A-Za-z0-9._-]{0,12}", "subscriptions|accessRightID|creationTime|latest"],
     ) {

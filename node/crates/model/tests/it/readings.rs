@@ -1,4 +1,4 @@
-//! Readings in the order of measurement: compared with all instances sorted, and counted.
+//! Queries for readings in measurement order: compares the results with a full sort, and counts the records read.
 
 use crate::{
     member_cost::Counted,
@@ -25,14 +25,14 @@ const CONTAINER: &str = "containers/c";
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// An instance with readings from `age` ms before now on.
+    /// An instance whose readings start `age` ms before the current time.
     Store {
         age: i64,
         length: i64,
         content: usize,
         once: bool,
     },
-    /// An instance whose readings have no times.
+    /// An instance whose readings have no timestamps.
     Plain,
     /// Many old instances in a row.
     Import {
@@ -59,7 +59,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     let step = prop_oneof![
         8 => (-5..60_i64, length(), 0..3_usize, any::<bool>())
             .prop_map(|(age, length, content, once)| Step::Store { age, length, content, once }),
-        // Nothing since the last reading, so that many are on time.
+        // Readings at the current time, so that many instances are on time.
         6 => (0..3_usize).prop_map(|content| Step::Store { age: 0, length: 0, content, once: true }),
         3 => Just(Step::Plain),
         1 => (0..900_i64, length(), 1..50_i64)
@@ -99,7 +99,7 @@ fn store(span: Option<MeasuredSpan>, content: &str, once: bool, at: Timestamp) -
 }
 
 impl Shard {
-    /// Stores an instance and checks that a repetition changes nothing.
+    /// Stores an instance, or checks that nothing changes if it is a duplicate.
     fn store(&mut self, span: Option<MeasuredSpan>, content: &str, once: bool) {
         let repeated = self.kept(&path(CONTAINER)).into_iter().find(|stored| {
             once && span.is_some() && stored.span == span && stored.content.bytes == content.as_bytes()
@@ -170,7 +170,7 @@ impl Shard {
             let count = page.instances.len();
             assert!(query.instances_max == 0 || count <= query.instances_max as usize);
             assert!(count < 2 || query.octets_max == 0 || octets(count - 1) < query.octets_max as usize);
-            assert!(count > 0 || page.next.is_none(), "a page that is followed has instances");
+            assert!(count > 0 || page.next.is_none(), "only the last page can be empty");
             sequences.extend(page.instances.iter().map(|instance| instance.sequence));
             let Some(next) = page.next else { return sequences };
             query.after = Some(next);
@@ -215,7 +215,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: banyan_testkit::form::size(256, 2_000), ..ProptestConfig::default() })]
 
     #[test]
-    fn pages_are_what_sorting_everything_gives(steps in steps(), queries in queries()) {
+    fn pages_match_a_full_sort(steps in steps(), queries in queries()) {
         let mut shard = container();
         for step in &steps {
             shard.carry_out(step);
@@ -236,7 +236,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: banyan_testkit::form::size(24, 200), ..ProptestConfig::default() })]
 
     #[test]
-    fn overlapping_instances_are_what_comparing_all_gives(steps in steps()) {
+    fn overlapping_instances_match_a_full_scan(steps in steps()) {
         let mut shard = container();
         for step in &steps {
             shard.carry_out(step);
@@ -263,7 +263,8 @@ proptest! {
 const HOUR: i64 = 3_600_000;
 const DAY: i64 = 24 * HOUR;
 
-/// Returns a container with a batch of each day, sent at its end; two of a hundred arrive three days late.
+/// Returns a container with one batch per day, sent at the end of that day. Two percent of the batches arrive three
+/// days late.
 fn days(count: i64) -> Shard {
     let mut shard = container();
     let content = "x".repeat(3_700);
@@ -278,7 +279,7 @@ fn days(count: i64) -> Shard {
     shard
 }
 
-/// Returns the number of instances in the page, and of records read for it.
+/// Returns the number of instances in the page and the number of records read.
 fn cost(shard: &Shard, query: &ReadingsQuery) -> (usize, usize) {
     let view = Counted { memory: &shard.memory, records: Cell::new(0) };
     let page = shard.page(&view, query);
@@ -287,7 +288,7 @@ fn cost(shard: &Shard, query: &ReadingsQuery) -> (usize, usize) {
 }
 
 #[test]
-fn a_page_costs_its_instances_however_many_there_are() {
+fn the_cost_of_a_page_depends_on_its_size_not_on_the_container_size() {
     let newest = ReadingsQuery {
         order: ReadingsOrder::NewestFirst,
         instances_max: 100,
@@ -305,7 +306,7 @@ fn a_page_costs_its_instances_however_many_there_are() {
     let (instances, records) = cost(&many, &newest);
     assert_eq!(instances, 2);
     assert!(records < 12, "{records} records for the newest two of 16,000");
-    // A search looks at one instance for each power of two.
+    // A binary search reads one instance for each power of two.
     for (shard, search) in [(&few, 9), (&many, 14)] {
         let (instances, records) = cost(shard, &week(303));
         assert_eq!(instances, 7);
@@ -339,7 +340,7 @@ fn a_long_span_and_a_long_import_do_not_slow_others_down() {
 }
 
 #[test]
-fn a_container_without_readings_stores_what_it_always_did() {
+fn a_container_without_readings_stores_no_reading_metadata() {
     let mut shard = container();
     for _ in 0..3 {
         shard.store(None, "21.5", false);

@@ -74,7 +74,7 @@ fn steps(most: usize) -> impl Strategy<Value = Vec<Step>> {
     prop::collection::vec(step, 1..most)
 }
 
-/// Returns the command of a step. The sequence of an acknowledgement depends on the waiting entries.
+/// Returns the command for a step. The sequence in an acknowledgment depends on the pending entries.
 fn operation(shard: &Shard, step: &Step) -> Option<Operation> {
     let attributes = |at: &str, expires_in: &Option<i64>, limits: &Limits| {
         let count = limits.count.to_string();
@@ -135,7 +135,7 @@ fn operation(shard: &Shard, step: &Step) -> Option<Operation> {
     })
 }
 
-/// Few different values, so that resources share them and they change.
+/// Returns one of a few values, so that resources share searchStrings and updates change them.
 fn strings(limits: &Limits) -> &'static str {
     match limits.count {
         0 => "p",
@@ -245,7 +245,7 @@ fn compare(shard: &Shard, naive: &Naive) -> Result<(), TestCaseError> {
             prop_assert_eq!(next, Some(last.sequence + 1), "{}", queue);
         }
         let gone = queue.contains('/') && !naive.nodes.contains_key(*queue);
-        prop_assert!(!(gone && entries.is_empty() && next.is_some()), "{} has a counter for nothing", queue);
+        prop_assert!(!(gone && entries.is_empty() && next.is_some()), "{} has an orphaned counter", queue);
     }
     Ok(())
 }
@@ -254,7 +254,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: banyan_testkit::form::size(48, 192), ..ProptestConfig::default() })]
 
     #[test]
-    fn the_tree_is_what_a_naive_tree_is(steps in steps(120)) {
+    fn the_tree_matches_a_naive_tree(steps in steps(120)) {
         let mut shard = Shard::default();
         let mut naive = Naive { at: 1_000, ..Naive::default() };
         for step in &steps {
@@ -269,7 +269,7 @@ proptest! {
     }
 
     #[test]
-    fn nothing_stays_of_what_is_deleted(steps in steps(60)) {
+    fn deletion_leaves_no_orphaned_records(steps in steps(60)) {
         let mut shard = Shard::default();
         for step in &steps {
             if let Step::Wait { ms } = step {
@@ -296,9 +296,9 @@ proptest! {
         prop_assert!(orphans.is_empty(), "{:?}", orphans);
     }
 
-    /// A command that is sent twice, or applied again by a replica that is behind, gives the same records and answers.
+    /// A command that is sent twice, or reapplied by a lagging replica, produces the same records and responses.
     #[test]
-    fn a_command_applied_twice_is_applied_once(steps in steps(60), acked in 0..8_u64) {
+    fn a_duplicate_command_is_applied_once(steps in steps(60), acked in 0..8_u64) {
         let mut once = Shard::default();
         let mut twice = Shard::default();
         for (step, sequence) in steps.iter().zip(1..) {
@@ -317,9 +317,10 @@ proptest! {
         }
     }
 
-    /// A replica stages a batch over its store and writes it at once; each replica may cut the batches differently.
+    /// A replica stages a batch on top of its store and writes it atomically. Batch boundaries can differ between
+    /// replicas.
     #[test]
-    fn replicas_agree_however_batches_are_cut(steps in steps(60), cuts in prop::collection::vec(any::<bool>(), 60)) {
+    fn replicas_agree_regardless_of_batch_boundaries(steps in steps(60), cuts in prop::collection::vec(any::<bool>(), 60)) {
         let mut shard = Shard::default();
         let mut replica = Replica::default();
         for ((step, sequence), cut) in steps.iter().zip(1..).zip(cuts) {

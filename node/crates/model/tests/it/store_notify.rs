@@ -1,4 +1,4 @@
-//! The instances that notifies store in a container: with their own ids and times, in order of arrival.
+//! Instances that notifications store in a container: they keep their ids and times, and are stored in arrival order.
 
 use crate::support::{Shard, create, delete, instance, path, status};
 use banyan_model::{
@@ -58,7 +58,7 @@ fn kept(shard: &Shard) -> Vec<String> {
     shard.kept(&path(CONTAINER)).iter().map(word).collect()
 }
 
-/// Checks the container's instances after these notifies, one in each line, at time 1,000 and later.
+/// Applies the notifications, one per line and starting at time 1,000, and checks the container's instances.
 #[track_caller]
 fn check(notifies: &str, expected: &[&str]) -> Shard {
     let mut shard = shard(&[]);
@@ -72,7 +72,7 @@ fn check(notifies: &str, expected: &[&str]) -> Shard {
 }
 
 #[test]
-fn instances_keep_the_ids_and_times_that_they_had() {
+fn instances_keep_their_original_ids_and_times() {
     check("a@900=1 b@950=2", &["a@900=1", "b@950=2"]);
     check(
         "ci-0000000000000007@900=1 x@910=2 ci-0000000000000009@920=3",
@@ -83,11 +83,11 @@ fn instances_keep_the_ids_and_times_that_they_had() {
 }
 
 #[test]
-fn their_order_is_that_of_arrival_and_time_does_not_go_back_nor_ahead() {
+fn instances_are_in_arrival_order_and_times_never_decrease_or_pass_the_clock() {
     check("a@900=1 b@800=2 c@5000=3\nd@950=4", &["a@900=1", "b@900=2", "c@1000=3", "d@1000=4"]);
 }
 
-/// Applies an operation as leaders write it once all members know the rule.
+/// Applies an operation as a leader proposes it once all members support strictly increasing creation times.
 fn ordered(shard: &mut Shard, mut operation: Operation) {
     operation.order_instances(shard.at);
     let stored = shard.apply(operation);
@@ -95,7 +95,7 @@ fn ordered(shard: &mut Shard, mut operation: Operation) {
 }
 
 #[test]
-fn each_instance_is_later_than_all_before_it_however_they_come() {
+fn creation_times_increase_strictly_regardless_of_the_source() {
     let mut shard = shard(&[]);
     shard.at.0 += 10;
     // Two meters: the second one's values arrive late.
@@ -135,9 +135,9 @@ fn an_instance_is_later_than_deleted_ones() {
     }
 }
 
-/// A replica of this release and one of 0.2 must agree on every entry that a leader of 0.2 wrote.
+/// A replica of this release and a 0.2 replica must agree on every entry that a 0.2 leader wrote.
 #[test]
-fn entries_of_older_leaders_keep_their_rule() {
+fn entries_from_older_leaders_are_applied_with_the_old_rule() {
     let mut shard = check("a@900=1 b@800=2\nc@5000=3", &["a@900=1", "b@900=2", "c@1010=3"]);
     shard.apply(instance(CONTAINER, Some("d"), "4"));
     shard.apply(instance(CONTAINER, Some("e"), "5"));
@@ -145,13 +145,13 @@ fn entries_of_older_leaders_keep_their_rule() {
 }
 
 #[test]
-fn what_came_before_is_not_stored_again() {
+fn a_duplicate_instance_is_not_stored_again() {
     check("a@900=1\na@900=1 b@910=2", &["a@900=1", "b@910=2"]);
     check("ci-0000000000000004@900=1\nci-0000000000000004@900=1", &["ci4@900=1"]);
 }
 
 #[test]
-fn a_taken_id_loses_no_instance_and_the_answer_says_so() {
+fn an_unavailable_id_is_replaced_and_reported_in_the_response() {
     let mut shard = check("a@900=1\na@900=2", &["a@900=1", "ci2@900=2"]);
     let stored = shard.apply(notify("a@990=3 latest@990=4 ci-0000000000000001@990=5"));
     assert_eq!(stored.response.info, "id: not available, stored under a generated id: a, latest, ci-0000000000000001");
@@ -160,7 +160,7 @@ fn a_taken_id_loses_no_instance_and_the_answer_says_so() {
 }
 
 #[test]
-fn numbers_do_not_run_out() {
+fn a_very_large_generated_id_does_not_exhaust_the_sequences() {
     let mut shard = check("ci-ffffffffffffffff@900=1", &["ci1@900=1"]);
     for _ in 0..3 {
         let created = shard.apply(instance(CONTAINER, None, "own"));
@@ -170,7 +170,7 @@ fn numbers_do_not_run_out() {
 }
 
 #[test]
-fn limits_hold_and_a_refused_notify_leaves_nothing() {
+fn limits_apply_and_a_rejected_notification_stores_nothing() {
     let mut shard = shard(&[("maxNrOfInstances", "2"), ("maxByteSize", "4")]);
     shard.apply(notify("a=1 b=2 c=3"));
     assert_eq!(kept(&shard), ["b@1000=2", "c@1000=3"]);
@@ -180,7 +180,7 @@ fn limits_hold_and_a_refused_notify_leaves_nothing() {
 }
 
 #[test]
-fn subscribers_hear_of_each_instance_and_of_none_twice() {
+fn subscribers_are_notified_of_each_instance_exactly_once() {
     let mut shard = shard(&[]);
     let subscription = format!("{CONTAINER}/contentInstances/subscriptions/s");
     shard.apply(create(&subscription, ResourceType::Subscription, &[]));
@@ -191,7 +191,7 @@ fn subscribers_hear_of_each_instance_and_of_none_twice() {
 }
 
 #[test]
-fn under_one_request_id_it_is_done_once() {
+fn a_notification_is_applied_once_per_request_id() {
     let mut shard = shard(&[]);
     let id = RequestId { session: 7, sequence: 3, acked_below: 3 };
     shard.apply_as(id, notify("=1"));
@@ -200,7 +200,7 @@ fn under_one_request_id_it_is_done_once() {
     assert_eq!(kept(&shard), ["ci1@1000=1"]);
 }
 
-/// Applies a notify as leaders write it once all members know `forwarded-times`.
+/// Applies a notification as a leader proposes it once all members support `forwarded-times`.
 fn forward(shard: &mut Shard, text: &str, span: Option<MeasuredSpan>) {
     let mut instance = carried(text);
     forwarded::mark(&mut instance, span);
@@ -233,7 +233,7 @@ fn only_a_container_is_sent_the_times_of_readings() {
     for (contact, expected) in
         [("http://nscl/m2m/containers/d/contentInstances", Some(span)), ("http://application/inbox", None)]
     {
-        // The first notify refers to stored instances, later ones have copies.
+        // The first notification refers to stored instances, and later notifications contain copies.
         for is_first in [true, false] {
             let mut shard = shard(&[]);
             let subscription = format!("{CONTAINER}/contentInstances/subscriptions/s");

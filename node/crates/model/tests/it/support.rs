@@ -1,4 +1,4 @@
-//! One shard in memory, and short forms for commands.
+//! An in-memory shard, and helpers that build commands.
 
 use banyan_model::{
     Command, Content, Entity, Operation, Path, Representation, RequestId, ResourceType, Scl, StatusCode,
@@ -42,7 +42,8 @@ impl Shard {
         self.apply_as(RequestId::default(), operation)
     }
 
-    /// Applies an operation under an id and writes the reply as a replica does; the reply's bytes name the status.
+    /// Applies an operation with a request id and stores the reply as a replica does. The stored reply is the name of
+    /// the status.
     pub(crate) fn apply_as(&mut self, id: RequestId, operation: Operation) -> Outcome {
         let command = Command { id, at: self.at, entity: issuer(), operation, hops: 0, trace: None };
         let outcome = apply::apply(&self.memory, &self.scl, self.at, &command).unwrap();
@@ -57,7 +58,7 @@ impl Shard {
                 Change::Delete(key) => key,
             })
             .collect();
-        assert!(keys.is_sorted_by(|a, b| a < b), "one change a key, in key order");
+        assert!(keys.is_sorted_by(|a, b| a < b), "one change per key, in key order");
         self.memory.write(outcome.changes.clone());
         if let Some(key) = outcome.reply.clone() {
             let record = Record::Reply(format!("{:?}", outcome.response.status).into());
@@ -88,7 +89,7 @@ impl Shard {
         kept
     }
 
-    /// Returns the waiting entries of a queue.
+    /// Returns the pending entries of a queue.
     pub(crate) fn queue(&self, queue: &Path) -> Vec<OutboxEntry> {
         let mut entries = Vec::new();
         self.memory
@@ -101,7 +102,7 @@ impl Shard {
         entries
     }
 
-    /// Returns the waiting entries as words.
+    /// Returns a short description of each pending entry.
     pub(crate) fn said(&self, queue: &Path) -> Vec<String> {
         let word = |entry: OutboxEntry| match entry.message {
             Message::CollectionChanged { .. } => "changed".to_owned(),

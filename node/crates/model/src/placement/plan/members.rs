@@ -1,17 +1,17 @@
-//! The members as the plan leaves them: their replicas and leaderships, the copies that they receive and send, and who of
-//! each zone may receive one more.
+//! Tracks the members while a plan is built: their replica and leader counts, the copies that they send and receive,
+//! and the members of each zone that can receive another copy.
 
 use super::{NodeEligibility, ShardLeader};
 use crate::placement::{NodeId, Shard};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Position of the members whose zone is unknown. They share a zone with nobody.
+/// Zone index for members whose zone is unknown. Such members never count as sharing a zone.
 const UNKNOWN: usize = 0;
 
 pub(super) struct Members {
     members: BTreeMap<NodeId, Member>,
     zones: Vec<Zone>,
-    /// Maximum number of copies that a member receives, and of those that it sends.
+    /// Maximum number of copies that a member receives concurrently. The same limit applies to sending.
     copies_max: usize,
 }
 
@@ -20,9 +20,9 @@ struct Member {
     keeps: bool,
     may_lead: bool,
     zone: usize,
-    /// Number of its replicas.
+    /// Number of replicas on the member.
     replicas: usize,
-    /// Number of shards that it should lead.
+    /// Number of shards for which the member is the preferred leader.
     leads: usize,
     receives: usize,
     sends: usize,
@@ -30,9 +30,9 @@ struct Member {
 
 #[derive(Default)]
 struct Zone {
-    /// Members that may get replicas.
+    /// Members that are eligible for new replicas.
     takers: Vec<NodeId>,
-    /// Those of them that may receive a copy now, by the number of their replicas.
+    /// The eligible members that can receive a copy now, sorted by replica count.
     free: BTreeSet<(usize, NodeId)>,
 }
 
@@ -92,7 +92,7 @@ impl Members {
         }
     }
 
-    /// Records that a shard goes from one state to the next. `sender` sends the state to a new replica.
+    /// Records a shard's change from `last` to `next`. `sender` sends the state to a new replica.
     pub(super) fn change(&mut self, last: &Shard, next: &Shard, sender: NodeId) {
         for node in last.replicas.iter().filter(|node| !next.replicas.contains(node)) {
             self.update(*node, |member| member.replicas -= 1);
@@ -153,7 +153,7 @@ impl Members {
         self.members.get(&node).map_or(0, |member| member.leads)
     }
 
-    /// Returns the smallest number of replicas of a member that may receive one more now.
+    /// Returns the lowest replica count among the members that can receive a copy now.
     pub(super) fn fewest_replicas(&self) -> Option<usize> {
         self.zones.iter().filter_map(|zone| zone.free.first()).map(|(replicas, _)| *replicas).min()
     }
@@ -169,9 +169,9 @@ impl Members {
         self.zone(to).map_or(0, |zone| count(&self.other_zones(shard, Some(from)), zone))
     }
 
-    /// Chooses the member for a new replica, in place of the one at `from`: first by zone, then one that still has a
-    /// replica of the shard, then the one with the fewest replicas. Waits for a free member of the best zones, so that
-    /// the replica does not have to move again.
+    /// Chooses the member for a new replica that replaces the one at `from`. Prefers the zones with the fewest
+    /// conflicts, then a member that still has a replica of the shard, then the lowest replica count. Returns `None`
+    /// until a member of the best zones is free, so that the replica does not have to move again.
     pub(super) fn candidate(&self, shard: &Shard, from: Option<NodeId>) -> Option<NodeId> {
         let others = self.other_zones(shard, from);
         let is_open = |(_, zone): &(usize, &Zone)| zone.takers.iter().any(|node| may_get(shard, *node));
@@ -187,20 +187,21 @@ impl Members {
         back.or_else(|| self.least_loaded(shard, &others, fewest).map(|(_, node)| node))
     }
 
-    /// Returns the free member with the fewest replicas that can take the place of `from` without more conflicts, and
-    /// their number.
+    /// Returns the replica count and id of the least loaded free member that can replace `from` without adding zone
+    /// conflicts.
     pub(super) fn relief(&self, shard: &Shard, from: NodeId) -> Option<(usize, NodeId)> {
         self.least_loaded(shard, &self.other_zones(shard, Some(from)), self.conflicts(shard, from, from))
     }
 
-    /// Returns the free member with the fewest replicas in the zones with at most `conflicts_max` others.
+    /// Returns the least loaded free member in the zones that have at most `conflicts_max` of the shard's other
+    /// replicas.
     fn least_loaded(&self, shard: &Shard, others: &[usize], conflicts_max: usize) -> Option<(usize, NodeId)> {
         let zones = self.zones.iter().enumerate().filter(|(zone, _)| count(others, *zone) <= conflicts_max);
         let free = zones.filter_map(|(_, zone)| zone.free.iter().find(|(_, node)| may_get(shard, *node)));
         free.min().copied()
     }
 
-    /// Returns the zones of all replicas but the one at `from`.
+    /// Returns the zones of all replicas except the one at `from`.
     fn other_zones(&self, shard: &Shard, from: Option<NodeId>) -> Vec<usize> {
         let others = shard.replicas.iter().filter(|node| Some(**node) != from);
         others.filter_map(|node| self.zone(*node)).collect()

@@ -9,13 +9,13 @@ use std::{collections::BTreeSet, fmt::Write, fs, path::Path};
 
 const ROUNDS_MAX: usize = 1_000;
 
-/// Two moves at once in the cluster, however many nodes it has.
+/// Allows two concurrent moves in the cluster, regardless of its size.
 fn limits(factor: usize) -> MoveLimits {
     MoveLimits { factor, moves_per_node_max: 2, moves_max: 2 }
 }
 
-/// Returns the shards that a plan changes, before and after it. Every shard is led by its first replica, except those
-/// without a leader.
+/// Returns the old and new state of each shard that a plan changes. A shard's first replica is its leader, unless
+/// `is_led` returns false.
 fn changes(
     shards: &[Shard],
     nodes: &BTreeMap<NodeId, NodeEligibility>,
@@ -30,7 +30,8 @@ fn changes(
     shards.iter().cloned().zip(planned).filter(|(from, to)| from != to).collect()
 }
 
-/// Carries out all plans, as if a move took no time. Returns the final shards and the changes of each plan.
+/// Executes plans until nothing changes, treating moves as instantaneous. Returns the final shards and each plan's
+/// changes.
 fn carried_out(
     mut shards: Vec<Shard>,
     nodes: &BTreeMap<NodeId, NodeEligibility>,
@@ -47,12 +48,13 @@ fn carried_out(
             *shard = Shard { former: Vec::new(), ..placed.arrived(0) };
         }
         rounds.push(changes);
-        assert!(rounds.len() < ROUNDS_MAX, "no end");
+        assert!(rounds.len() < ROUNDS_MAX, "planning does not converge");
     }
 }
 
-/// Checks a golden file: `found SHARDS on NODES, factor N`, then a line for each node with its number, its zone or `-`,
-/// and `draining`, `gone` or `unwell`; then `---`, the changes of each plan, and the replicas and leaderships of each node.
+/// Checks a golden file. The file starts with `found SHARDS on NODES, factor N`, followed by one line per node: its
+/// number, its zone or `-`, and optionally `draining`, `gone` or `unwell`. After `---` come the changes of each plan
+/// and each node's replica and leader counts.
 fn check(name: &str) {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/placement/plan/golden").join(name);
     let text = fs::read_to_string(&file).unwrap();
@@ -97,7 +99,7 @@ fn check(name: &str) {
 }
 
 #[test]
-fn a_founded_map_is_left_alone() {
+fn an_initial_map_is_unchanged() {
     check("founded.txt");
 }
 
@@ -107,12 +109,12 @@ fn new_nodes_get_their_share() {
 }
 
 #[test]
-fn a_node_with_a_bad_disk_leads_nothing_and_keeps_what_it_has() {
+fn a_node_with_a_bad_disk_loses_leadership_but_keeps_its_replicas() {
     check("unwell.txt");
 }
 
 #[test]
-fn a_node_that_drains_leads_nothing_first_and_then_has_nothing() {
+fn a_draining_node_loses_leadership_first_and_then_its_replicas() {
     check("drain.txt");
 }
 
@@ -122,16 +124,16 @@ fn a_node_that_is_gone_is_replaced_within_its_zone() {
 }
 
 #[test]
-fn zones_are_taken_one_replica_each() {
+fn each_zone_gets_one_replica() {
     check("zones.txt");
 }
 
 #[test]
-fn too_few_nodes_leave_what_there_is() {
+fn replicas_stay_if_there_are_too_few_nodes() {
     check("too_few.txt");
 }
 
-/// Five nodes that may keep their replicas, except these.
+/// Returns five nodes, of which all but those in `gone` can keep their replicas.
 fn five_without(gone: &[u64]) -> BTreeMap<NodeId, NodeEligibility> {
     let standing = |node: u64| {
         let stays = !gone.contains(&node);
@@ -141,7 +143,7 @@ fn five_without(gone: &[u64]) -> BTreeMap<NodeId, NodeEligibility> {
 }
 
 #[test]
-fn a_moving_shard_is_left_alone_unless_its_node_must_be_left() {
+fn a_moving_shard_is_unchanged_unless_a_replica_must_leave_its_node() {
     let next = |shard: &Shard, gone: &[u64]| {
         let changes = changes(std::slice::from_ref(shard), &five_without(gone), limits(3), |_| true);
         changes.into_iter().next().map(|(_, to)| to)
@@ -150,7 +152,7 @@ fn a_moving_shard_is_left_alone_unless_its_node_must_be_left() {
     let founded = ShardMap::found(1, &[one, two, three], 3).shards.remove(0);
     let moving = founded.placed(vec![one, two, four]);
     assert_eq!((moving.moving, &moving.leaving, moving.changes), (true, &vec![three], 1));
-    assert_eq!(next(&moving, &[]), None, "it has one too few nowhere");
+    assert_eq!(next(&moving, &[]), None, "no replica is missing");
     // A node that still has a replica needs no copy.
     let back = next(&moving, &[4]).unwrap();
     assert_eq!((&back.replicas, &back.leaving, back.changes), (&vec![one, two, three], &vec![four], 2));
@@ -163,7 +165,7 @@ fn a_moving_shard_is_left_alone_unless_its_node_must_be_left() {
 }
 
 #[test]
-fn a_node_receives_the_next_replica_when_it_has_the_last_one() {
+fn a_node_receives_the_next_replica_after_the_previous_copy_completes() {
     let limits = MoveLimits { factor: 3, moves_per_node_max: 1, moves_max: usize::MAX };
     let nodes = five_without(&[5]);
     let next = |shards: &[Shard], recipients: &[u64]| {
@@ -182,7 +184,7 @@ fn a_node_receives_the_next_replica_when_it_has_the_last_one() {
 }
 
 #[test]
-fn shards_without_a_leader_do_not_keep_others_from_being_mended() {
+fn leaderless_shards_do_not_block_the_repair_of_others() {
     let limits = MoveLimits { moves_max: 1, ..limits(3) };
     let mut shards = ShardMap::found(2, &[1, 2, 3].map(NodeId), 3).shards;
     shards[0] = shards[0].placed([1, 2, 4].map(NodeId).to_vec());
@@ -194,12 +196,12 @@ fn shards_without_a_leader_do_not_keep_others_from_being_mended() {
 }
 
 #[test]
-fn who_was_chosen_to_lead_does_so_until_it_goes() {
+fn a_pinned_leader_stays_until_its_node_leaves() {
     let stays = NodeEligibility { zone: String::new(), takes: true, keeps: true, leads: true };
     let mut nodes: BTreeMap<NodeId, NodeEligibility> =
         (1..=4).map(|node| (NodeId(node), stays.clone())).collect();
     let mut shards = ShardMap::found(4, &[1, 2, 3, 4].map(NodeId), 3).shards;
-    // Every shard with a replica on node 4 is led by it.
+    // Node 4 leads every shard of which it has a replica.
     for shard in &mut shards {
         if shard.replicas.contains(&NodeId(4)) {
             *shard = Shard { pinned: true, ..shard.led_by(NodeId(4)) };
@@ -232,7 +234,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 400, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn every_plan_ends_and_makes_nothing_worse(
+    fn planning_converges_and_never_worsens_the_placement(
         count in 1..30_u64,
         founders in 1..6_u64,
         factor in 1..5_usize,
@@ -275,7 +277,7 @@ proptest! {
             let takes = nodes.iter().filter(|(_, node)| node.takes).map(|(node, _)| load(node));
             let keeps = nodes.iter().filter(|(_, node)| node.keeps).map(|(node, _)| load(node));
             if let (Some(least), Some(most)) = (takes.min(), keeps.max()) {
-                prop_assert!(most <= least + 1, "level: {most} and {least}");
+                prop_assert!(most <= least + 1, "unbalanced: {most} and {least} replicas");
             }
         }
     }
@@ -284,7 +286,7 @@ proptest! {
 #[test]
 fn a_new_node_costs_no_more_moves_than_its_share() {
     for (founders, each) in (3..7_u64).flat_map(|founders| (1..20_u64).map(move |each| (founders, each))) {
-        // The foundation is even, as unevenness would cause further moves.
+        // The initial placement is balanced, because an imbalance would cause additional moves.
         let count = each * founders;
         let founded = ShardMap::found(count, &(1..=founders).map(NodeId).collect::<Vec<_>>(), 3).shards;
         let stays = NodeEligibility { zone: String::new(), takes: true, keeps: true, leads: true };
