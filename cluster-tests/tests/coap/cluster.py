@@ -1,4 +1,4 @@
-"""A node and its edges as processes, and requests to them over HTTP."""
+"""Runs a node and its edges as processes, and sends HTTP requests to them."""
 
 import json
 import os
@@ -23,7 +23,7 @@ FIRST_PORT = 7000 + PORTS * int(os.environ.get("PORT_RANGE", "0"))
 
 
 def free_port():
-    """Returns a port that is free for TCP and UDP, below those that the kernel hands out."""
+    """Returns a port that is free for TCP and UDP, below the kernel's ephemeral range."""
     while True:
         port = FIRST_PORT + int.from_bytes(os.urandom(2)) % PORTS
         try:
@@ -42,13 +42,13 @@ free_port.taken = set()
 def wait_for(what, probe, seconds=30):
     end = time.monotonic() + seconds
     while not (result := probe()):
-        assert time.monotonic() < end, f"not within {seconds} s: {what}"
+        assert time.monotonic() < end, f"timed out after {seconds} s waiting for: {what}"
         time.sleep(0.05)
     return result
 
 
 def http(port, method, path, body=None, headers=None):
-    """Returns the status, the body and the headers of the response; status 0 if nobody listens."""
+    """Returns the status, the body and the headers of the response; the status is 0 if the connection fails."""
     fields = {"Host": "nscl", "From": "/m2m", "Accept": "application/json, */*;q=0.1", "Content-Type": "application/json", **(headers or {})}
     octets = json.dumps(body).encode() if isinstance(body, dict) else body
     request = urllib.request.Request(f"http://127.0.0.1:{port}{path}", octets, fields, method=method)
@@ -123,7 +123,7 @@ class Edge(Program):
 
 
 class ClusterTest(unittest.TestCase):
-    """The tests of a class share a node, and an edge that stays."""
+    """The tests of a class share one node and one long-lived edge."""
 
     edge_settings = ""
 
@@ -163,13 +163,13 @@ class ClusterTest(unittest.TestCase):
         return edge
 
     def ask(self, status, method, path, body=None, **headers):
-        """Returns the body of a response that must have this status."""
+        """Sends a request, asserts the response status and returns the body."""
         actual, text, _ = http(self.edge.http, method, path, body, {name.replace("_", "-"): value for name, value in headers.items()})
         self.assertEqual(actual, status, text)
         return text
 
     def location(self, status, path, body):
-        """Returns the path in the response to a POST."""
+        """Sends a POST and returns the path from the Location header."""
         actual, text, headers = http(self.edge.http, "POST", path, body)
         self.assertEqual(actual, status, text)
         return urllib.parse.urlsplit(headers["Location"]).path

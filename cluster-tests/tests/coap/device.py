@@ -1,4 +1,4 @@
-"""A mock of a device with LwM2M 1.1 that can move to another port."""
+"""A mock LwM2M 1.1 device that can change its source port."""
 
 import contextlib
 import json

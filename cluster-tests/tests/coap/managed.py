@@ -1,4 +1,4 @@
-"""What an application does with a device of LwM2M."""
+"""Helpers that manage an LwM2M device as an application would."""
 
 from aiocoap import Code
 from cluster import ClusterTest
@@ -15,12 +15,12 @@ class DeviceTest(ClusterTest):
         return device
 
     def show(self, name, original):
-        """Has an object of the device shown; returns the path of its mgmtObj."""
+        """Maps an object of the device to a mgmtObj and returns the mgmtObj's path."""
         self.ask(201, "POST", f"/m2m/scls/{name}/mgmtObjs", {"mgmtObj": {"id": "object", "moID": "urn:oma:lwm2m", "originalMO": original}})
         return f"/m2m/scls/{name}/mgmtObjs/object"
 
     def execute(self, name, command, **arguments):
-        """Returns the path of the execInstance."""
+        """Executes a command and returns the path of the execInstance."""
         path = f"/m2m/scls/{name}/mgmtObjs/{command}"
         self.wait_for_text(path, "cmdType")
         body = {"execReqArgs": {"execReqArg": [{"name": key, "value": value} for key, value in arguments.items()]}}

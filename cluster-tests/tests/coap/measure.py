@@ -13,7 +13,7 @@ from cluster import IDENTITY, KEY, OWNER, ClusterTest
 from wire import message
 
 REQUESTS, TURNS = 1_000, 5
-# Sessions are made until the machine has only so much memory left.
+# Sessions are created until the machine's available memory falls to this value.
 RESERVE_KIB = 2 << 20
 POINTER = ctypes.c_void_p
 OPENSSL = ctypes.CDLL("libssl.so.3")
@@ -33,7 +33,7 @@ OPENSSL.SSL_CTX_set_psk_client_callback(CONTEXT, login)
 
 
 class Session:
-    """A session of DTLS from an address of its own. The edge keeps it when it is left."""
+    """A DTLS session with its own source address. `leave` sends no alert, so the edge keeps the session."""
 
     def __init__(self, number, port):
         self.udp = socket.socket(type=socket.SOCK_DGRAM)

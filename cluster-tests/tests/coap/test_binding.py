@@ -1,4 +1,4 @@
-"""Requests over CoAP, from libcoap and aiocoap."""
+"""CoAP requests from libcoap and aiocoap."""
 
 import asyncio
 import os
@@ -34,7 +34,7 @@ class Requests(ClusterTest):
         super().setUpClass()
         cls.instances = cls().container("meter")
 
-    def test_libcoap_has_all_methods_over_all_transports(self):
+    def test_libcoap_can_use_all_methods_over_all_transports(self):
         plain = (f"127.0.0.1:{self.edge.coap}", f"?RequestingEntity={OWNER}", ())
         secure = (f"127.0.0.1:{self.edge.coaps}", "", LOGIN)
         ways = [("coap", "openssl", *plain), ("coap+tcp", "openssl", *plain), ("coaps", "openssl", *secure), ("coaps", "gnutls", *secure)]
@@ -48,7 +48,7 @@ class Requests(ClusterTest):
                 libcoap(*options, "-m", "delete", f"{containers}/c{query}", library=library)
                 self.ask(404, "GET", f"{OWNER}/containers/c")
 
-    def test_aiocoap_has_all_methods_blocks_and_conditions(self):
+    def test_aiocoap_can_use_all_methods_block_transfers_and_conditional_requests(self):
         async def run(base):
             context = await aiocoap.Context.create_client_context()
             context.client_credentials.load_from_dict({"coaps://*": {"dtls": {"psk": KEY.encode(), "client-identity": IDENTITY.encode()}}})
@@ -75,7 +75,7 @@ class Requests(ClusterTest):
             with self.subTest(scheme):
                 asyncio.run(run(f"{scheme}://127.0.0.1:{port}"))
 
-    def test_a_repeated_post_makes_one_instance_also_at_another_edge(self):
+    def test_a_retransmitted_post_creates_one_instance_even_at_another_edge(self):
         instances, first = self.container("once"), self.another_edge()
         peer = Peer(self, first.coap)
         request = message(POST, f"{instances}?RequestingEntity=once", b"21.5")
@@ -85,11 +85,11 @@ class Requests(ClusterTest):
         response = peer.exchange(request)
         self.assertEqual((response.code, self.count(instances)), (Code.CREATED, 1))
         self.assertEqual(places, [response.opt.location_path] * 2)
-        # The token may be used again.
+        # A token may be reused.
         request.mid = (request.mid + 1) % 65_536
         self.assertEqual((peer.exchange(request).code, self.count(instances)), (Code.CREATED, 2))
 
-    def test_devices_that_begin_with_the_same_id_and_no_token_are_told_apart(self):
+    def test_devices_that_start_with_the_same_message_id_and_no_token_are_distinguished(self):
         instances = self.container("clockless")
         one, other = Peer(self, self.edge.coap), Peer(self, self.edge.coap)
         for peer, value in ((one, b"1"), (other, b"1"), (one, b"2")):
@@ -98,15 +98,15 @@ class Requests(ClusterTest):
             self.assertEqual(peer.exchange(request).code, Code.CREATED)
         self.assertEqual(self.count(instances), 3)
 
-    def test_a_client_hello_gets_one_short_answer(self):
+    def test_a_client_hello_gets_one_short_response(self):
         peer = Peer(self, self.edge.coaps)
         peer.send(CLIENT_HELLO)
         (answer,) = peer.datagrams(4)
-        # HelloVerifyRequest, in a record of DTLS 1.2, as old tinydtls needs it.
+        # A HelloVerifyRequest in a DTLS 1.2 record, which old versions of tinydtls require.
         self.assertEqual((answer[:3].hex(), answer[13]), ("16fefd", 3))
         self.assertLessEqual(len(answer), len(CLIENT_HELLO))
 
-    def test_a_device_that_has_lost_power_shakes_hands_again_from_its_port(self):
+    def test_a_device_can_handshake_again_from_the_same_port_after_a_power_loss(self):
         edge = self.another_edge(is_open=False)
         # The old session is never closed.
         nat = Nat(self, edge.coaps, lambda is_from_client, octets: is_from_client and octets[0] == DTLS_ALERT)
@@ -124,7 +124,7 @@ class Requests(ClusterTest):
         self.assertTrue(wrong_key)
         self.assertEqual(wrong_key, attempt("nobdy", KEY))
 
-    def test_a_closed_edge_knows_only_keys_passwords_and_listed_addresses(self):
+    def test_a_closed_edge_accepts_only_keys_passwords_and_listed_addresses(self):
         edge = self.another_edge(is_open=False)
         self.assertEqual(Peer(self, edge.coap).exchange(message(GET, f"{OWNER}?RequestingEntity={OWNER}")).code, Code.UNAUTHORIZED)
         self.assertEqual(Peer(self, edge.coap).exchange(message(POST, "/rd?ep=stranger", b"</3/0>")).code, Code.FORBIDDEN)
@@ -135,7 +135,7 @@ class Requests(ClusterTest):
         self.assertIn('appId="meter"', libcoap(*LOGIN, uri))
         self.assertIn("STATUS_FORBIDDEN", libcoap(*LOGIN, f"{uri}?RequestingEntity=/m2m"))
 
-    def test_a_gateway_takes_coap_from_its_devices(self):
+    def test_a_gateway_accepts_coap_from_its_devices(self):
         port = free_port()
         settings = f"""
             data = "{self.folder}/gateway"
@@ -150,10 +150,10 @@ class Requests(ClusterTest):
         self.addCleanup(Program(self.folder, "gateway", settings).kill)
         applications = f"coaps://127.0.0.1:{port}/m2m/applications"
         register = (*LOGIN, "-B", 3, "-m", "post", "-e", '{"application": {"appId": "meter"}}', applications)
-        wait_for("a second registration to be refused", lambda: "STATUS_CONFLICT" in libcoap(*register))
+        wait_for("a second registration to be rejected", lambda: "STATUS_CONFLICT" in libcoap(*register))
         self.assertIn('appId="meter"', libcoap(*LOGIN, f"{applications}/meter"))
 
-    def test_an_unproved_source_gets_at_most_136_octets(self):
+    def test_an_unverified_source_gets_at_most_136_bytes(self):
         self.store(self.instances, "x" * 5_000)
         query = f"?RequestingEntity={OWNER}"
         requests = [
@@ -172,7 +172,7 @@ class Requests(ClusterTest):
         for request, datagrams in zip(requests, received, strict=True):
             self.assertIn(sum(map(len, datagrams)), range(1, 137), (request, datagrams))
 
-    def test_a_source_above_its_rate_gets_silence_and_others_are_answered(self):
+    def test_requests_above_the_source_rate_limit_are_dropped_and_other_sources_are_served(self):
         edge = self.another_edge(settings="limits.source_requests_per_second = 5")
         loud, quiet = Peer(self, edge.coap, "127.0.0.8"), Peer(self, edge.coap, "127.0.0.9")
         self.store(self.instances, "short")
@@ -182,7 +182,7 @@ class Requests(ClusterTest):
         self.assertEqual(quiet.exchange(message(GET, target)).code, Code.CONTENT)
         self.assertIn(len(loud.datagrams(2)), range(1, 50))
 
-    def test_bad_input_gets_its_answer_or_silence(self):
+    def test_bad_input_is_rejected_or_ignored(self):
         peer = Peer(self, self.edge.coap)
         target = f"{self.instances}?RequestingEntity={OWNER}"
         critical = message(GET, target)
@@ -210,7 +210,7 @@ class Requests(ClusterTest):
                 noisy.send(b"\x16\xfe\xfd" + dice.randbytes(length))
         self.assertIn('appId="meter"', libcoap(*LOGIN, f"coaps://127.0.0.1:{self.edge.coaps}{OWNER}"))
 
-    def test_notifies_and_retargeted_requests_reach_a_server_of_libcoap(self):
+    def test_notifications_and_retargeted_requests_reach_a_libcoap_server(self):
         port = free_port()
         news = f"coap://127.0.0.1:{port}/news"
         server = subprocess.Popen(["coap-server-notls", "-A", "127.0.0.1", "-p", str(port), "-d", "10"])
@@ -220,7 +220,7 @@ class Requests(ClusterTest):
         instances = self.container("notified")
         self.ask(201, "POST", f"{instances}/subscriptions", {"subscription": {"contact": news}})
         self.store(instances, "x" * 2_000)
-        wait_for("the whole notify", lambda: re.fullmatch(r'\{"notify":.{2000,}\}\s*', libcoap("-B", 2, news)))
+        wait_for("the complete notification", lambda: re.fullmatch(r'\{"notify":.{2000,}\}\s*', libcoap("-B", 2, news)))
 
         lamp = {"appId": "lamp", "aPoC": f"coap://127.0.0.1:{port}", "aPoCPaths": {"aPoCPath": [{"path": "state"}]}}
         self.ask(201, "POST", "/m2m/applications", {"application": lamp}, From="lamp")

@@ -1,4 +1,4 @@
-"""Observations and sessions end with their credentials."""
+"""Observations and sessions are closed when their credentials become invalid."""
 
 import hashlib
 import json
@@ -43,7 +43,7 @@ class Observations(ClusterTest):
         self.assertEqual(notification.code, Code.UNAUTHORIZED, notification.payload)
         wait_for("no subscription", lambda: "subscriptions/" not in self.text_at(f"{instances}/subscriptions"))
 
-    def test_a_revoked_token_ends_its_observations_over_udp_and_tcp(self):
+    def test_a_revoked_token_cancels_its_observations_over_udp_and_tcp(self):
         instances, token, edge = self.container("revoked"), self.token("revoked"), self.another_edge(is_open=False)
         peer, _ = self.observe(edge, instances, token)
         output = self.folder / "tcp"
@@ -55,12 +55,12 @@ class Observations(ClusterTest):
         self.revoke(token)
         self.assert_ended(peer, instances)
 
-    def test_an_expired_token_ends_its_observation(self):
+    def test_an_expired_token_cancels_its_observation(self):
         instances, edge = self.container("expired"), self.another_edge(is_open=False)
         peer, _ = self.observe(edge, instances, self.token("expired", "--expires", "1m"))
         self.assert_ended(peer, instances, 70)
 
-    def test_a_changed_password_ends_its_observation(self):
+    def test_a_changed_password_cancels_its_observation(self):
         instances, edge = self.container("meter"), self.another_edge(is_open=False)
         peer, _ = self.observe(edge, instances, f"{IDENTITY}:{KEY}")
         [subscription] = re.findall(r"/subscriptions/[\w-]+", self.text_at(f"{instances}/subscriptions"))
@@ -105,7 +105,7 @@ class Observations(ClusterTest):
 
 class Devices(ClusterTest):
     def add(self, name):
-        """Returns the key of a new or known device, in hexadecimal digits."""
+        """Returns the key of a new or existing device, in hexadecimal."""
         return json.loads(self.ctl("-o", "json", "device", "add", name, "--protocol", "lwm2m"))["password"]
 
     def register(self, edge, name, key):

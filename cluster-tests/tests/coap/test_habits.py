@@ -1,4 +1,4 @@
-"""LwM2M with programs that pause, stop or are operated by ctl. The other tests with mock devices are in node/crates/devices."""
+"""LwM2M while processes pause or stop, and operations through ctl. The other mock device tests are in node/crates/devices."""
 
 import signal
 import time
@@ -14,14 +14,14 @@ REBOOT = (POST, "/3/0/4", b"")
 
 
 def lose_port(device):
-    """Lets the NAT of a device forget it, after its first session."""
+    """Simulates the loss of the device's NAT binding after its first session."""
     time.sleep(2)
     device.move()
     time.sleep(1)
 
 
 class Habits(DeviceTest):
-    def test_a_command_outlasts_the_silence_of_a_device_behind_nat(self):
+    def test_a_command_stays_queued_while_a_device_behind_nat_is_unreachable(self):
         device = self.device("hidden")
         lose_port(device)
         silences = self.edge.metric(SILENCES)
@@ -39,7 +39,7 @@ class Habits(DeviceTest):
         self.ctl("campaign", "start", "restart", "--group", "meters", "--command", "reboot")
         wait_for("all restarts", lambda: [device.requests.count(REBOOT) for device in devices] == [1, 1, 1], 60)
 
-    def test_an_update_gets_no_error_while_the_cluster_is_silent(self):
+    def test_an_update_gets_no_error_while_the_cluster_is_unresponsive(self):
         edge = self.another_edge(settings="request_timeout_ms = 2000")
         device = Device(self, "patient", edge.coap)
         self.assertEqual(device.register(), Code.CREATED)
@@ -54,15 +54,15 @@ class Habits(DeviceTest):
             self.node_program.process.send_signal(signal.SIGCONT)
         self.assertEqual([response.code for response in device.responses.queue], [])
         self.assertNotIn(update.mid, device.acknowledgements)
-        wait_for("an answer to a repetition", lambda: device.send(update) or not device.responses.empty())
+        wait_for("a response to a retransmission", lambda: device.send(update) or not device.responses.empty())
         self.assertEqual(device.responses.get().code, Code.CHANGED)
 
-    def test_an_edge_without_a_cluster_has_its_port_open_and_is_silent(self):
+    def test_an_edge_without_a_cluster_opens_its_port_and_drops_requests(self):
         edge = Edge(self.folder, f"127.0.0.1:{free_port()}", is_open=True)
         self.addCleanup(edge.kill)
-        wait_for("its start", lambda: "coap.listen takes CoAP" in edge.log.read_text())
+        wait_for("the edge to start", lambda: "coap.listen takes CoAP" in edge.log.read_text())
         peer = Peer(self, edge.coap)
-        # Only a connected socket learns of a closed port.
+        # Only a connected UDP socket reports that the remote port is closed.
         peer.udp.connect(peer.server)
         peer.send(message(POST, "/rd?ep=early", b"</3/0>"))
         self.assertEqual(peer.datagrams(2), [])
@@ -78,15 +78,15 @@ class Habits(DeviceTest):
         self.assertEqual((peer.datagrams(1), http(edge.admin, "GET", "/readyz")[0]), ([], 503))
         self.assertEqual(edge.process.wait(30), 0)
 
-    def test_no_first_hello_is_lost_to_a_limit(self):
+    def test_the_handshake_rate_limit_drops_no_initial_client_hello(self):
         edge = self.another_edge(settings="limits.handshakes_per_second = 1")
         peers = [Peer(self, edge.coaps) for _ in range(50)]
         for peer in peers:
             peer.send(CLIENT_HELLO)
-        wait_for("the last answer", lambda: peers[-1].datagrams(0))
+        wait_for("the last response", lambda: peers[-1].datagrams(0))
         self.assertEqual([len(peer.datagrams(0)) for peer in peers[:-1]], [1] * 49)
 
-    def test_a_key_of_digits_is_text_or_hexadecimal_as_its_setting_says(self):
+    def test_a_numeric_key_is_text_or_hexadecimal_depending_on_its_setting(self):
         keys = [f'{{ identity = "{name}", {name} = "31323334", entity = "{OWNER}" }}' for name in ("key", "key_hex")]
         edge = self.another_edge(is_open=False, settings=f"coap.keys = [{', '.join(keys)}]")
         for identity, key in (("key", "31323334"), ("key_hex", "1234")):

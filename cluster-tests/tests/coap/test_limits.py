@@ -32,7 +32,7 @@ class Rates(ClusterTest):
             self.assertEqual(notification.code, Code.CONTENT)
             received[notification.mid] = notification.payload.decode()
         self.assertEqual(list(received.values()), values)
-        # A request to observe does count.
+        # An Observe request does count against the limit.
         for _ in range(10 * RATE):
             peer.send(message(GET, target, observe=0))
         self.assertIn(Code.TOO_MANY_REQUESTS, (peer.receive().code for _ in range(10 * RATE)))
@@ -62,7 +62,7 @@ class Rates(ClusterTest):
             peer = Peer(self, edge.coaps)
             peer.send(CLIENT_HELLO)
             peer.udp.settimeout(10)
-            # The same ClientHello with the cookie, and with a cipher suite that the edge does not have.
+            # The same ClientHello with the cookie, and with a cipher suite that the edge does not support.
             body = CLIENT_HELLO[25:60] + peer.udp.recv(2048)[27:] + bytes.fromhex("0002 002f 0100")
             handshake = b"\1" + len(body).to_bytes(3) + bytes.fromhex("0001 000000") + len(body).to_bytes(3) + body
             peer.send(bytes.fromhex("16fefd 0000 000000000001") + len(handshake).to_bytes(2) + handshake)
@@ -95,7 +95,7 @@ class DeadObservers(ClusterTest):
         self.ask(201, "POST", f"{instances}/subscriptions", {"subscription": {"contact": f"http://127.0.0.1:{server.server_port}/"}})
         return notifications
 
-    def test_dead_observers_delay_nobody_and_are_removed(self):
+    def test_dead_observers_delay_no_other_subscriber_and_are_removed(self):
         dead, other = self.container("dead"), self.container("other")
         notifications = self.receiver(other)
         live = self.observe(other, "other")
@@ -117,7 +117,7 @@ class DeadObservers(ClusterTest):
         peer = self.observe(instances, "slow")
         for value in "012":
             self.store(instances, value)
-        # Message IDs tell retransmissions from new notifications.
+        # Message IDs distinguish retransmissions from new notifications.
         received = {}
         while "2" not in received.values():
             time.sleep(4)

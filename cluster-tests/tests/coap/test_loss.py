@@ -1,4 +1,4 @@
-"""70,000 octets in blocks, up and down, over a radio that loses a fifth of the datagrams."""
+"""Block-wise upload and download of 70,000 bytes over a link that loses 20% of the datagrams."""
 
 import asyncio
 import itertools
@@ -19,7 +19,7 @@ class Impatient(aiocoap.TransportTuning):
 
 
 def every_fifth_of_the_client():
-    """The share of libcoap's own `-l 20%`, without its chance: libcoap 4.3.1 ends a download after 93 s, and a loss costs 2 to 3 s."""
+    """A deterministic version of libcoap's `-l 20%`: libcoap 4.3.1 aborts a download after 93 s, and each loss costs 2 to 3 s."""
     numbers = itertools.count(1)
     return lambda is_from_client, _: is_from_client and next(numbers) % 5 == 0
 

@@ -1,4 +1,4 @@
-"""Observers, while their edge lives and after its death."""
+"""CoAP Observe, in normal operation and after the observer's edge crashes."""
 
 import subprocess
 
@@ -14,7 +14,7 @@ class Observation(ClusterTest):
         cls.instances = cls().container("meter")
 
     def observe(self, name, *arguments):
-        """Starts libcoap as an observer. Returns its process, and a function for the values that it has got."""
+        """Starts libcoap as an observer. Returns its process, and a function that returns the values received so far."""
         file = self.folder / name
         file.touch()
         observer = subprocess.Popen(["coap-client-openssl", "-s", "120", "-B", "120", "-w", "-o", file, *arguments])
@@ -35,7 +35,7 @@ class Observation(ClusterTest):
             for _, received in observers:
                 wait_for(f"{count} values", lambda: received() == values[:count])  # noqa: B023
 
-    def test_libcoap_goes_on_behind_a_balancer_when_its_edge_dies(self):
+    def test_libcoap_keeps_observing_behind_a_load_balancer_when_its_edge_crashes(self):
         instances, first = self.container("balanced"), self.another_edge()
         self.store(instances, "0")
         balancer = Nat(self, first.coap)
@@ -47,7 +47,7 @@ class Observation(ClusterTest):
             self.store(instances, value)
         wait_for("all values", lambda: received() == list("0123"), 60)
 
-    def test_an_observer_over_dtls_gets_what_it_has_missed_when_it_observes_again(self):
+    def test_a_dtls_observer_receives_missed_values_when_it_observes_again(self):
         first = self.another_edge()
         self.ask(201, "POST", f"{OWNER}/containers", {"container": {"id": "missed"}}, From=OWNER)
         instances = f"{OWNER}/containers/missed/contentInstances"
@@ -59,10 +59,10 @@ class Observation(ClusterTest):
         for value in "123":
             self.store(instances, value)
         _, received = self.observe("after", *LOGIN, f"coaps://127.0.0.1:{self.edge.coaps}{instances}/latest/content")
-        # The answer has the latest one.
+        # The response to the new Observe request contains the latest value.
         wait_for("the missed values", lambda: received() == list("3123"), 60)
 
-    def test_an_observation_goes_on_when_its_edge_dies_and_ends_by_a_reset(self):
+    def test_an_observation_survives_an_edge_crash_and_is_canceled_by_a_reset(self):
         instances, first = self.container("watcher"), self.another_edge()
         peer = Peer(self, first.coap)
         request = message(GET, f"{instances}/latest/content?RequestingEntity=watcher", observe=0)
@@ -77,7 +77,7 @@ class Observation(ClusterTest):
             notification = peer.receive(60)
             self.assertEqual(notification.token, request.token)
             values.append(notification.payload)
-        # One whose acknowledgement died with the edge comes again.
+        # A notification is sent again if its acknowledgment was lost in the crash.
         self.assertEqual([value for value in values if value != b"0"], [b"1", b"2", b"3", b"4", b"5"])
 
         self.assertIn("subscriptions/", self.text_at(f"{instances}/subscriptions"))

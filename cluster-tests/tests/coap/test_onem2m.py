@@ -25,7 +25,7 @@ class OneM2m(ClusterTest):
         return response.code, int.from_bytes(response.opt.get_option(STATUS)[0].encode()), response.payload
 
     def register(self, name, **attributes):
-        """Creates an AE with a container, and returns the address of that."""
+        """Creates an AE with a container, and returns the container's address."""
         self.name = name
         application = {"m2m:ae": {"rn": name, "api": "Nsensor", "rr": bool(attributes), "srv": ["3"], **attributes}}
         self.assertEqual(self.request(POST, "/cse-in", application, 2)[:2], (Code.CREATED, 2001))
@@ -33,7 +33,7 @@ class OneM2m(ClusterTest):
         return f"/cse-in/{name}/data"
 
     def target(self):
-        """Returns a device that takes notifications, and its URL."""
+        """Returns a device that receives notifications, and its URL."""
         device = Peer(self, 0)
         return device, f"coap://127.0.0.1:{device.udp.getsockname()[1]}/news"
 
@@ -50,7 +50,7 @@ class OneM2m(ClusterTest):
         self.assertEqual(request.opt.get_option(ORIGINATOR)[0].encode(), b"/id-in")
         return json.loads(content)
 
-    def test_requests_have_its_options(self):
+    def test_requests_and_responses_use_the_onem2m_options(self):
         container = self.register("sensor")
         self.assertEqual(self.request(POST, container, {"m2m:cin": {"con": "21.5"}}, 4)[:2], (Code.CREATED, 2001))
         self.assertEqual(json.loads(self.request(GET, f"{container}/la")[2])["m2m:cin"]["con"], "21.5")
@@ -80,7 +80,7 @@ class OneM2m(ClusterTest):
         self.assertEqual(self.request(POST, f"{container}/la?rt=2&op=2", texts={RESULT_TARGETS: url})[1], 1002)
         self.assertEqual(self.notification(device)["m2m:rsp"]["pc"]["m2m:cin"]["con"], "1")
 
-    def test_a_notification_that_comes_back_is_not_passed_on(self):
+    def test_a_notification_that_loops_back_is_not_forwarded(self):
         self.register("mirror", poa=[f"coap://127.0.0.1:{self.edge.coap}/cse-in/mirror"])
         _, status, text = self.request(POST, "/cse-in/mirror", {"m2m:sgn": {"sur": "x"}})
         self.assertEqual(status, 5103)

@@ -1,4 +1,4 @@
-"""Sessions of DTLS with OpenSSL's client: that of an SCL, with the key of its service connection, and their ends."""
+"""DTLS sessions with OpenSSL's client: an SCL that uses its service connection key, and session termination."""
 
 import json
 import re
@@ -22,7 +22,7 @@ class Sessions(ClusterTest):
         number, index, key = (re.search(before + rb"(\w+)", output)[1].decode() for before in (b"ConnectionId>", b"KmcIndex>", b"Keying material: "))
         return f"kmc/{int(number):016x}/{index}@nscl.example.com", key
 
-    def test_an_scl_registers_and_its_session_ends_with_its_root_key(self):
+    def test_an_scl_registers_and_its_session_closes_when_its_root_key_is_revoked(self):
         plain, sealed, transfer_key = (self.folder / name for name in ("plain", "sealed", "transfer"))
         plain.write_text(json.dumps({"node": NODE, "index": 1, "kmr": ROOT_KEY, "scl_id": "gw"}))
         transfer_key.write_text("3c" * 32)
@@ -47,7 +47,7 @@ class Sessions(ClusterTest):
         self.ctl("keys", "revoke", NODE)
         wait_for("the end of the session", lambda: edge.sessions() == 0)
 
-    def test_invalid_records_from_the_same_address_end_no_session(self):
+    def test_invalid_records_from_the_same_address_close_no_session(self):
         def record(body):
             return bytes.fromhex("17fefd 0001 000000000009") + len(body).to_bytes(2) + body
 
@@ -75,7 +75,7 @@ class Sessions(ClusterTest):
         self.assertIsNone(clients[0].poll())
         self.assertEqual(edge.sessions(), 4)
 
-    def test_an_edge_that_is_stopped_ends_its_sessions(self):
+    def test_a_stopping_edge_closes_its_sessions(self):
         edge = self.another_edge()
         client = s_client(self, edge.coaps, IDENTITY, KEY.encode().hex(), "-dtls1_2", "-quiet")
         wait_for("the session", lambda: edge.sessions() == 1)

@@ -1,4 +1,4 @@
-"""Wakaama, a client of LwM2M that others wrote."""
+"""Interoperability with Wakaama, a third-party LwM2M client."""
 
 import json
 import os
@@ -25,7 +25,7 @@ class Wakaama(DeviceTest):
         account = json.loads(self.ctl("device", "add", name, "--protocol", "lwm2m", "-o", "json"))
         return account["user"], account["password"]
 
-    def test_it_is_read_written_executed_and_observed_over_dtls_behind_a_nat(self):
+    def test_the_client_is_read_written_executed_and_observed_over_dtls_behind_a_nat(self):
         edge = self.another_edge(is_open=False)
         nat = Nat(self, edge.coaps)
         self.start("secure", nat.port, *self.add("secure"))
@@ -35,7 +35,7 @@ class Wakaama(DeviceTest):
         self.measure(22.5)
         self.wait_for_temperature("secure", 22.5)
         sensor = self.show("secure", "./3303/0")
-        # With its next update.
+        # The value arrives after the device's next registration update.
         self.wait_for_text(sensor, "hall", 90)
         self.ask(200, "PUT", sensor, {"mgmtObj": {f"{PARAMETER}r5750": "cellar"}})
         wait_for("the write", lambda: "updated /3303/0/5750" in self.output.read_text())
@@ -46,12 +46,12 @@ class Wakaama(DeviceTest):
         self.ctl("device", "remove", "secure")
         wait_for("the end of the session", lambda: edge.sessions() == 0)
 
-    def test_it_is_bootstrapped(self):
+    def test_the_client_is_bootstrapped(self):
         self.start("new", self.edge.coaps, *self.add("new"), BOOTSTRAP="1")
         self.wait_for_temperature("new", 21.5, 60)
         self.assertIn("a device was bootstrapped", self.edge.log.read_text())
 
-    def test_it_survives_the_death_of_its_edge_over_dtls(self):
+    def test_the_client_survives_an_edge_crash_over_dtls(self):
         first = self.another_edge()
         balancer = Nat(self, first.coaps)
         self.start("survivor", balancer.port, *self.add("survivor"))
@@ -60,11 +60,11 @@ class Wakaama(DeviceTest):
         balancer.target = self.edge.coaps
         self.measure(30.5)
         execution = self.execute("survivor", "execute", resource="/3303/0/5605")
-        # Its next update gets no answer, so it makes a new session.
+        # The client's next update gets no response, so the client opens a new session.
         self.wait_for_temperature("survivor", 30.5, 240)
         self.wait_for_success(execution)
 
-    def test_its_firmware_is_updated(self):
+    def test_the_client_firmware_is_updated(self):
         self.start("updated", self.edge.coaps, *self.add("updated"))
         self.wait_for_temperature("updated", 21.5)
         self.wait_for_success(self.execute("updated", "download", url="coap://files.invalid/2.0"))

@@ -1,4 +1,4 @@
-"""Single messages over UDP, as aiocoap writes and reads them, and a NAT."""
+"""Individual CoAP messages over UDP, encoded and decoded by aiocoap, and a simulated NAT."""
 
 import os
 import select
@@ -42,7 +42,7 @@ def s_client(test, port, identity, key, *options):
 
 
 class Peer:
-    """A port from which a test speaks to an edge."""
+    """A UDP socket through which a test exchanges messages with an edge."""
 
     def __init__(self, test, port, address="127.0.0.1"):
         self.udp = test.enterContext(udp_socket(address))
@@ -52,14 +52,14 @@ class Peer:
         self.udp.sendto(what if isinstance(what, bytes) else what.encode(), self.server)
 
     def datagrams(self, seconds):
-        """Returns all that arrives until there is silence for so long, and answers nothing."""
+        """Returns all datagrams that arrive until the socket is idle for `seconds`. Sends no replies."""
         result = []
         while select.select([self.udp], [], [], seconds)[0]:
             result.append(self.udp.recv(2048))
         return result
 
     def receive(self, seconds=30):
-        """Returns the next request or response. Answers pings, and goes on with the edge that has sent last."""
+        """Returns the next request or response. Replies to pings, and switches to the edge that sent the last datagram."""
         self.udp.settimeout(seconds)
         while True:
             octets, self.server = self.udp.recvfrom(2048)
@@ -79,7 +79,7 @@ class Peer:
 
 
 class Nat:
-    """Passes the datagrams of one client on to `target`, from a port that can change. `loses(is_from_client, octets)` says which are lost."""
+    """Forwards one client's datagrams to `target` from a port that can change. Drops those for which `loses(is_from_client, data)` is true."""
 
     def __init__(self, test, target, loses=lambda *_: False):
         self.target = target

@@ -1,4 +1,4 @@
-//! The allocations of one create in a whole cluster: an edge, three nodes, and the messages between them.
+//! Counts the allocations of one create in a whole cluster: an edge, three nodes, and the messages between them.
 
 use std::path::Path;
 use std::thread;
@@ -18,10 +18,10 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
-/// Requests of a round.
+/// Number of requests per round.
 const COUNT: u64 = 200;
 
-/// A fortieth above the present number, because on a busy machine fewer messages travel together.
+/// 2.5% above the measured count, because a busy machine batches fewer messages together.
 const CREATE_MAX: u64 = 600;
 const ONEM2M_CREATE_MAX: u64 = 715;
 
@@ -31,7 +31,7 @@ struct Program {
     dev: dev::Arguments,
 }
 
-/// All of `banyan dev` on this thread, because allocations are counted by thread.
+/// Runs all of `banyan dev` on this thread, because allocations are counted per thread.
 struct Cluster {
     runtime: Runtime,
     program: LocalBoxFuture<'static, Result<(), dev::DevError>>,
@@ -45,7 +45,7 @@ impl Cluster {
         Cluster { runtime: Builder::new_current_thread().enable_all().build().expect("a runtime"), program }
     }
 
-    /// Returns the allocations while a client does its work on another thread.
+    /// Returns the number of allocations made while `client` runs on another thread.
     fn allocations(&mut self, client: impl FnOnce() + Send + 'static) -> u64 {
         let (end, ended) = oneshot::channel();
         let client = thread::spawn(move || {
@@ -63,7 +63,7 @@ impl Cluster {
         counted.count_total
     }
 
-    /// Returns the allocations for one request, which the application `a` sends in either standard.
+    /// Returns the allocations per request. The application `a` sends the requests, over ETSI M2M or oneM2M.
     fn allocations_of_one(
         &mut self,
         edge: &str,
@@ -83,7 +83,7 @@ impl Cluster {
             let took = start.elapsed();
             requesting.saturating_sub(self.allocations(move || thread::sleep(took))) / COUNT
         };
-        // The first round fills the caches. The others differ only by what the machine does beside them.
+        // The first round warms the caches. The others differ only because of other load on the machine.
         round();
         (0..3).map(|_| round()).min().expect("three rounds")
     }
@@ -93,7 +93,7 @@ async fn create(device: &mut Device, path: &str, xml: &str) -> Result<u16, http:
     device.create(path, xml).await.map(|reply| reply.status)
 }
 
-/// A client that is alone on its thread.
+/// Runs a client on its own single-threaded runtime.
 fn client(edge: &str, requests: impl AsyncFnOnce(&mut Device)) {
     let runtime = Builder::new_current_thread().enable_all().build().expect("a runtime");
     runtime.block_on(requests(&mut Device::new([edge], "/m2m/applications/a")));
@@ -101,7 +101,7 @@ fn client(edge: &str, requests: impl AsyncFnOnce(&mut Device)) {
 
 #[test]
 fn a_create_in_a_cluster_allocates_no_more_than_before() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let edge = format!("127.0.0.1:{}", free_ports(1)[0]);
     let mut cluster = Cluster::new(&edge, folder.path());
     let starting = edge.clone();
@@ -110,12 +110,12 @@ fn a_create_in_a_cluster_allocates_no_more_than_before() {
             let start = Instant::now();
             while !matches!(create(device, "/m2m/applications", &body::application("a", None)).await, Ok(201))
             {
-                assert!(start.elapsed() < Duration::from_secs(60), "the cluster does not get ready");
+                assert!(start.elapsed() < Duration::from_secs(60), "the cluster did not become ready");
                 sleep(Duration::from_millis(50)).await;
             }
             let container = body::container("c", None, Some(10));
             assert_eq!(
-                create(device, "/m2m/applications/a/containers", &container).await.expect("an answer"),
+                create(device, "/m2m/applications/a/containers", &container).await.expect("a response"),
                 201
             );
         });
@@ -123,13 +123,13 @@ fn a_create_in_a_cluster_allocates_no_more_than_before() {
     let instance = body::content_instance(None, &"x".repeat(256));
     let each = cluster.allocations_of_one(&edge, async move |device, _| {
         let path = "/m2m/applications/a/containers/c/contentInstances";
-        assert_eq!(create(device, path, &instance).await.expect("an answer"), 201);
+        assert_eq!(create(device, path, &instance).await.expect("a response"), 201);
     });
     let instance = json!({ "m2m:cin": { "con": "x".repeat(256) } });
     let by_onem2m = cluster.allocations_of_one(&edge, async move |_, application| {
-        application.create("cse-in/a/c", 4, &instance).await.expect("an answer").expect(2001);
+        application.create("cse-in/a/c", 4, &instance).await.expect("a response").expect(2001);
     });
     println!("cluster: {each} allocations, {by_onem2m} by oneM2M");
-    assert!(each <= CREATE_MAX, "{each} allocations, {CREATE_MAX} before");
-    assert!(by_onem2m <= ONEM2M_CREATE_MAX, "{by_onem2m} allocations by oneM2M, {ONEM2M_CREATE_MAX} before");
+    assert!(each <= CREATE_MAX, "{each} allocations, the limit is {CREATE_MAX}");
+    assert!(by_onem2m <= ONEM2M_CREATE_MAX, "{by_onem2m} allocations over oneM2M, the limit is {ONEM2M_CREATE_MAX}");
 }

@@ -1,4 +1,5 @@
-//! The allocations of reading and planning a directory of 1,000 nodes and 100,000 shards.
+//! Counts the allocations for reading the metadata of a cluster with 1,000 nodes and 100,000 shards, and for planning
+//! its placement.
 
 use allocation_counter::measure;
 use banyan_client::Map;
@@ -8,11 +9,11 @@ use banyan_proto::v1;
 const NODES: u64 = 1_000;
 const SHARDS: u64 = 100_000;
 
-/// Allocations of each step: little more than one for a shard.
+/// Allocation limit for each step: slightly more than one allocation per shard.
 const DIRECTORY_MAX: [(&str, u64); 2] = [("read", 100_500), ("plan", 126_000)];
 
 #[test]
-fn a_directory_allocates_little_for_each_shard() {
+fn cluster_metadata_needs_few_allocations_per_shard() {
     let nodes: Vec<NodeId> = (1..=NODES).map(NodeId).collect();
     let shards = ShardMap::found(SHARDS, &nodes, 3).shards;
     let state = v1::DirectoryState {
@@ -37,6 +38,6 @@ fn a_directory_allocates_little_for_each_shard() {
 
     for ((step, max), counted) in DIRECTORY_MAX.into_iter().zip([read, plan]) {
         println!("{step}: {} allocations", counted.count_total);
-        assert!(counted.count_total <= max, "{step}: {} allocations, {max} before", counted.count_total);
+        assert!(counted.count_total <= max, "{step}: {} allocations, the limit is {max}", counted.count_total);
     }
 }

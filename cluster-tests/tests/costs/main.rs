@@ -1,8 +1,8 @@
-//! The allocations of one create: at each stage of a request (`replica`), and in a whole cluster (`cluster`); and those for a
-//! large directory (`directory`). These numbers hardly depend on the machine, so a change that makes a request dearer fails
-//! here, however noisy the times are.
+//! Counts the allocations of one create at each stage of a request (`replica`) and in a whole cluster (`cluster`), and
+//! the allocations for the metadata of a large cluster (`directory`). These counts barely depend on the machine, so a
+//! change that makes a request more expensive fails here even when timings are noisy.
 //!
-//! They may only grow for a reason. If they fall, lower them:
+//! Raise a limit only for a good reason. If a count falls, lower its limit. To print the counts, run
 //! `cargo test -p cluster-tests --test costs -- --nocapture`
 
 mod cluster;

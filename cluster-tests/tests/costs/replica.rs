@@ -1,4 +1,4 @@
-//! The allocations of one create: at the edge, for its log entry, and at a replica.
+//! Counts the allocations of one create: at the edge, for its log entry, and at a replica.
 
 use std::sync::Arc;
 
@@ -18,10 +18,10 @@ use banyan_storage::{Batch, GroupId, GroupState, Store};
 use bytes::Bytes;
 use cluster_tests::body;
 
-/// Requests that are counted, after as many that fill the caches.
+/// Number of measured requests. The same number of requests warms the caches first.
 const COUNT: u64 = 256;
 
-/// Allocations of each stage of a request.
+/// Allocation limit for each stage of a request.
 const CREATE_MAX: [(&str, u64); 4] = [("read", 16), ("propose", 2), ("apply", 88), ("answer", 12)];
 
 /// A replica with a container that has reached its limit.
@@ -81,7 +81,7 @@ impl FullContainer {
 
 #[test]
 fn a_create_allocates_no_more_than_before() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let store = Store::open(folder.path(), banyan_storage::Config::default()).expect("a store");
     let mut container = FullContainer::new(&store);
     let instance = Bytes::from(body::content_instance(None, &"x".repeat(256)));
@@ -122,6 +122,6 @@ fn a_create_allocates_no_more_than_before() {
     for ((stage, max), sum) in CREATE_MAX.into_iter().zip(counted) {
         let each = sum.div_ceil(COUNT);
         println!("{stage}: {each} allocations");
-        assert!(each <= max, "{stage}: {each} allocations, {max} before");
+        assert!(each <= max, "{stage}: {each} allocations, the limit is {max}");
     }
 }

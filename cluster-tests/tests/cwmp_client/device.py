@@ -1,4 +1,4 @@
-"""A device of the package CwmpClient: device.py http://127.0.0.1:7547/ SERIAL."""
+"""Runs a TR-069 device built on the CwmpClient package. Usage: device.py http://127.0.0.1:7547/ SERIAL."""
 
 import asyncio
 import sys

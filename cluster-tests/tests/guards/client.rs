@@ -22,13 +22,13 @@ use tokio::time::{sleep, timeout};
 use crate::columns::{Column, Way};
 use crate::wait::within;
 
-/// Time after which a poll without a response counts as accepted.
+/// A poll counts as accepted if it has had no response for this long.
 const POLL_ACCEPTED_AFTER: Duration = Duration::from_secs(2);
 
-/// A container.
+/// The container that a client uses.
 #[derive(Clone, Debug)]
 pub(crate) struct Target {
-    /// Path of its application or scl.
+    /// Path of the application or scl that owns the container.
     pub(crate) owner: String,
     pub(crate) name: String,
 }
@@ -77,7 +77,7 @@ enum Protocol {
 }
 
 impl Client {
-    /// Connects, and logs in if the protocol does that once per connection.
+    /// Connects, and authenticates if the protocol does so once per connection.
     pub(crate) async fn connect(endpoint: &Endpoint) -> Result<Client, Failure> {
         let column = endpoint.column;
         let endpoint = endpoint.clone();
@@ -100,7 +100,7 @@ impl Client {
         Ok(client)
     }
 
-    /// Sends the request that is typical of the column: it writes, subscribes or polls once.
+    /// Sends the column's typical request: one write, subscription or poll.
     pub(crate) async fn request(&mut self, target: &Target) -> Result<(), Failure> {
         if !self.column.subscribes() {
             return self.write(target, &Value::text("21.5")).await;
@@ -124,7 +124,7 @@ impl Client {
         }
     }
 
-    /// Sends a further request on the open connection, or in the open session.
+    /// Sends another request on the open connection, or in the open session.
     pub(crate) async fn resume(&mut self, target: &Target) -> Result<(), Failure> {
         match &mut self.protocol {
             Protocol::Device(device) => within(device.continue_session()).await,
@@ -132,7 +132,7 @@ impl Client {
         }
     }
 
-    /// Returns the latest value; over `readings` all readings, as JSON.
+    /// Returns the latest value. For `Way::Readings`, returns the readings as JSON.
     pub(crate) async fn read(&mut self, target: &Target) -> Result<Vec<u8>, Failure> {
         match &mut self.protocol {
             Protocol::Web(web) => within(web.read(target)).await,
@@ -159,13 +159,13 @@ impl Client {
         }
     }
 
-    /// Waits for the next delivered value, or for the end of the subscription or connection. It has no timeout.
+    /// Waits without a timeout for the next delivered value, or until the subscription or connection closes.
     pub(crate) async fn next(&mut self) -> Result<Vec<u8>, Failure> {
         match &mut self.protocol {
             Protocol::Web(web) => web.next().await,
             Protocol::Mqtt(mqtt) => mqtt.next().await,
             Protocol::Coap(coap) => coap.next().await,
-            Protocol::Device(_) => unreachable!("{} has no lasting connection", self.column),
+            Protocol::Device(_) => unreachable!("{} has no persistent connection", self.column),
         }
     }
 
@@ -175,7 +175,7 @@ impl Client {
         let result = within(async {
             while last.as_deref() != Some(expected) {
                 match self.next().await {
-                    // The previous poll keeps its place in the pool until the edge has confirmed its message.
+                    // The previous poll holds its slot in the pool until the edge has confirmed its message.
                     Err(Failure { reason: Reason::Busy, .. }) if self.column.is_poll() => {
                         sleep(Duration::from_millis(500)).await;
                     }
@@ -190,7 +190,7 @@ impl Client {
         })
     }
 
-    /// Returns true if the last HTTP response lets the page of the request's Origin read it.
+    /// Returns true if the last HTTP response is readable by a page from the request's Origin (CORS).
     pub(crate) fn is_readable_by_page(&self) -> bool {
         match &self.protocol {
             Protocol::Web(web) => web.is_readable_by_page,

@@ -1,11 +1,11 @@
-//! The columns of the matrix: each listener, with each way in which a client uses it.
+//! The columns of the matrix: each listener, combined with each access method that it offers.
 
 use std::fmt;
 
 use Transport::{Dtls, Tcp, Tls, TlsCertificate, TlsPsk, Udp};
 use Way::*;
 
-/// The program that has a listener.
+/// The kind of server that a listener belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
     Edge,
@@ -22,7 +22,7 @@ pub(crate) enum Transport {
     Dtls,
 }
 
-/// A way to write, read or subscribe.
+/// An access method: how a client writes, reads or subscribes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Way {
     Http,
@@ -52,7 +52,7 @@ const MQTT: &[Way] = &[MqttPublish, MqttSubscribe, WebSocketPublish, WebSocketSu
 const COAP: &[Way] = &[Coap, CoapObserve, CoapOneM2m, LwM2m];
 const GATEWAY_COAP: &[Way] = &[Coap, CoapObserve, LwM2m];
 
-/// Each listener by the name of its setting. A test compares this table with the settings of the programs.
+/// All listeners, by setting name. A test compares this table with the settings that the binaries print.
 pub(crate) const LISTENERS: &[(Role, &str, Transport, &[Way])] = &[
     (Role::Edge, "listen", Tcp, WEB),
     (Role::Edge, "listen_tls", Tls, WEB),

@@ -1,4 +1,5 @@
-//! The matrix of guards by listeners: every guard is checked on every way to write, read or subscribe (README.md).
+//! The guard matrix: checks every guard on every listener, with every method of writing, reading or subscribing
+//! (README.md).
 
 mod columns;
 mod matrix;
@@ -15,7 +16,7 @@ use futures_util::{StreamExt, stream};
 use crate::columns::{Role, columns};
 use crate::matrix::Matrix;
 
-/// Groups that run concurrently. With more, the processes starve each other on a busy machine.
+/// Maximum number of groups that run concurrently. With more, the processes starve each other on a busy machine.
 const GROUPS_MAX: usize = 2;
 
 #[test]
@@ -32,7 +33,7 @@ fn every_listener_has_a_column() {
             columns().filter(|column| column.role == role).map(|column| column.listener).collect();
         covered.sort_unstable();
         covered.dedup();
-        assert_eq!(listeners, covered, "{role:?}: list the ways of each listener in columns.rs");
+        assert_eq!(listeners, covered, "{role:?}: list the access methods of each listener in columns.rs");
     }
     // Several rows do not apply to a gateway because it lacks these settings.
     for setting in site::settings_of(Role::Gateway) {

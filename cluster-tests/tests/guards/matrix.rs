@@ -1,4 +1,4 @@
-//! The results of all cells, and their presentation.
+//! Collects and prints the results of all cells.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -55,11 +55,11 @@ impl From<String> for Verdict {
 
 impl From<Failure> for Verdict {
     fn from(failure: Failure) -> Verdict {
-        Verdict::Failed(format!("a step that must work failed: {failure}"))
+        Verdict::Failed(format!("a required step failed: {failure}"))
     }
 }
 
-/// Ends a cell as not applicable if the condition holds.
+/// Marks a cell as not applicable if the condition holds.
 pub(crate) fn exempt(condition: bool, why: &'static str) -> Cell {
     if condition { Err(Verdict::NotApplicable(why)) } else { Ok(()) }
 }
@@ -101,7 +101,7 @@ impl Matrix {
         assert!(self.rows.borrow_mut().insert(guard, cells).is_none(), "{guard:?} ran twice");
     }
 
-    /// Records panics and exits of the programs.
+    /// Records panics and unexpected exits of the processes.
     pub(crate) fn record_crashes(&self, crashes: Vec<String>) {
         self.crashes.borrow_mut().extend(crashes);
     }
@@ -122,7 +122,7 @@ fn failures_of(guard: Guard, cells: &[Cell]) -> impl Iterator<Item = String> {
     })
 }
 
-/// Prints a line for each column, because there are more columns than fit on a line.
+/// Prints the matrix transposed, because the columns do not fit on one line.
 impl fmt::Display for Matrix {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let rows = self.rows.borrow();

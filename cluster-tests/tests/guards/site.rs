@@ -31,7 +31,7 @@ use crate::matrix::Matrix;
 use crate::wait::eventually;
 
 const READY_WITHIN: Duration = Duration::from_secs(180);
-/// Limit of cells that prepare their checks concurrently. With more, a busy node exceeds the timeouts of key look-ups.
+/// Maximum number of cells that prepare their checks concurrently. With more, key lookups time out on a busy node.
 const TURNS_MAX: usize = 6;
 
 /// The settings of a site.
@@ -44,14 +44,14 @@ pub(crate) struct Options {
     /// Makes the edges reach the node through a [`Link`].
     pub(crate) has_link: bool,
     pub(crate) has_gateway: bool,
-    /// Further settings of the node and the gateway, as TOML with dotted keys.
+    /// Additional settings for the node and the gateway, as TOML with dotted keys.
     pub(crate) node_settings: String,
-    /// Further settings of the first edge.
+    /// Additional settings for the first edge.
     pub(crate) edge_settings: String,
 }
 
 pub(crate) struct Site {
-    /// The first edge, without limits on rates; the operator uses it.
+    /// The first edge, which has no rate limits and serves the operator's requests.
     edge: Option<Server>,
     gateway: Option<Server>,
     pub(crate) link: Option<Link>,
@@ -119,7 +119,7 @@ impl Site {
         }
     }
 
-    /// Waits for the turn of a step that prepares a check. A step that has its turn must not wait for another one.
+    /// Waits for a permit to prepare a check. A step that holds a permit must not wait for a second one.
     pub(crate) async fn turn(&self) -> SemaphorePermit<'_> {
         self.turns.acquire().await.expect("the semaphore is never closed")
     }
@@ -133,7 +133,7 @@ impl Site {
     /// Sends a signal to all edges.
     pub(crate) fn signal_edges(&self, signal: Signal) {
         for edge in self.processes.borrow().iter().filter(|process| process.name().starts_with("edge")) {
-            edge.signal(signal).expect("a running edge takes a signal");
+            edge.signal(signal).expect("a running edge can be signaled");
         }
     }
 
@@ -164,7 +164,7 @@ impl Site {
                 .kill_on_drop(true)
                 .output()
                 .await
-                .expect("the program can be run");
+                .expect("the binary can be run");
             if !output.status.success() {
                 return Err(format!("ctl {arguments:?}: {}", String::from_utf8_lossy(&output.stderr).trim()));
             }
@@ -173,7 +173,8 @@ impl Site {
         .await
     }
 
-    /// Sends a request of `banyan ctl keys` or `token` to the node. Unlike `ctl`, it can set lifetimes of seconds.
+    /// Sends a `banyan ctl keys` or `token` request directly to the node. Unlike `ctl`, this can set a lifetime of a
+    /// few seconds.
     async fn keys(&self, kind: keys_question::Kind) -> Result<(), String> {
         let _turn = self.turn().await;
         eventually(async || {
@@ -207,13 +208,13 @@ impl Site {
         self.run("node", command, &settings, *node_admin).await;
     }
 
-    /// Starts a program with these settings and waits until it is ready.
+    /// Starts a process with these settings and waits until it is ready.
     async fn run(&self, name: &str, mut command: Command, settings: &str, admin: SocketAddr) {
         let file = self.directory.path().join(format!("{name}.toml"));
         std::fs::write(&file, settings).expect("the directory is writable");
         command.arg("--config").arg(file);
         let mut process =
-            Process::start(name, command, self.directory.path()).expect("the program can be started");
+            Process::start(name, command, self.directory.path()).expect("the process can be started");
         let deadline = Instant::now() + READY_WITHIN;
         while !is_ready(&admin.to_string()).await {
             let is_starting = process.exit_status().expect("a child can be waited for").is_none()

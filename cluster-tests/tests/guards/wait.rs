@@ -1,4 +1,4 @@
-//! Waiting for conditions. Only a failing cell waits for a timeout.
+//! Helpers that wait for conditions. Only a failing cell waits for the full timeout.
 
 use std::time::{Duration, Instant};
 
@@ -7,18 +7,18 @@ use tokio::time::{sleep, timeout};
 
 use crate::client::{Failure, Reason};
 
-/// Returns the time within which anything that is expected must happen.
+/// Returns the timeout for every expected event.
 pub(crate) fn patience() -> Duration {
     Duration::from_secs(value_of("BANYAN_GUARDS_TIMEOUT_S", 45))
 }
 
 /// Runs an operation with a timeout.
 pub(crate) async fn within<T>(operation: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-    let timed_out = |_| Err(Failure::new(Reason::Timeout, format!("nothing within {:?}", patience())));
+    let timed_out = |_| Err(Failure::new(Reason::Timeout, format!("timed out after {:?}", patience())));
     timeout(patience(), Box::pin(operation)).await.unwrap_or_else(timed_out)
 }
 
-/// Repeats an operation while the server responds that it is busy, as it may on a loaded machine.
+/// Retries an operation while the server responds that it is busy, as it may on a loaded machine.
 pub(crate) async fn unless_busy<T>(
     mut operation: impl AsyncFnMut() -> Result<T, Failure>,
 ) -> Result<T, Failure> {
@@ -29,8 +29,8 @@ pub(crate) async fn unless_busy<T>(
     .await?
 }
 
-/// Repeats an attempt until it succeeds; returns the last error if it never does. The delay grows until a rate limit of
-/// one request per second has its whole burst again.
+/// Retries until an attempt succeeds, or returns the last error after the timeout. The backoff grows until it is long
+/// enough for a rate limit of one request per second to refill its whole burst.
 pub(crate) async fn eventually<T, E>(mut attempt: impl AsyncFnMut() -> Result<T, E>) -> Result<T, E> {
     let deadline = Instant::now() + patience();
     let mut delay = Duration::from_millis(300);

@@ -1,5 +1,5 @@
-//! A client: a session whose requests have ids. It sends them to the leader, and repeats them with the same id while
-//! their outcome is unknown.
+//! A simulated client: a session whose requests have ids. It sends each request to the leader, and retries with the
+//! same id while the outcome is unknown.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant as StdInstant};
@@ -48,7 +48,7 @@ impl Client {
         Client { number, world: world.clone(), rng, node, sequence: 0, done: ClientHistory::default() }
     }
 
-    /// Sends one request after the other until `until`.
+    /// Sends requests sequentially until `until`.
     pub(crate) async fn work(mut self, until: Instant) -> ClientHistory {
         let start = StdInstant::now();
         while Instant::now() < until {
@@ -61,7 +61,7 @@ impl Client {
                 0..35 => {
                     let is_done = self.ask(create_instance(LOG, &content)).await;
                     let answer =
-                        if is_done { Answer::Acknowledged } else { Answer::Unknown("no answer".to_owned()) };
+                        if is_done { Answer::Acknowledged } else { Answer::Unknown("no response".to_owned()) };
                     let sent_at = start + sent_at;
                     let answered_at = start + self.world.elapsed();
                     self.done.writes.push(Write {
@@ -97,7 +97,7 @@ impl Client {
         self.done.registers.push(Registered { register, client, action, sent_at, answered_at });
     }
 
-    /// Has an operation carried out; returns false if the outcome is unknown.
+    /// Executes an operation. Returns false if the outcome is unknown.
     pub(crate) async fn ask(&mut self, operation: Operation) -> bool {
         self.sequence += 1;
         let id = RequestId { session: self.number + 1, sequence: self.sequence, acked_below: self.sequence };
@@ -113,7 +113,7 @@ impl Client {
                     self.done.acknowledged += 1;
                     return true;
                 }
-                // Every request is allowed, so a refusal means that an earlier attempt was forgotten.
+                // Every request is valid, so a rejection means that an earlier attempt was not deduplicated.
                 Some(Ok(_)) => break,
                 Some(Err(ProposeError::NotLeader { leader })) => self.turn(leader).await,
                 Some(Err(ProposeError::Busy | ProposeError::Unknown | ProposeError::Stopped)) | None => {
@@ -133,7 +133,7 @@ impl Client {
         tokio::time::sleep(between(&mut self.rng, ms(1), ms(60))).await;
     }
 
-    /// Returns this client's node, after the travel time of a message.
+    /// Returns this client's node, after a simulated network delay.
     async fn arrive(&mut self) -> Option<Arc<RunningNode>> {
         tokio::time::sleep(between(&mut self.rng, ms(0), ms(3))).await;
         let node = self.world.node(NODES[self.node])?;
@@ -180,7 +180,7 @@ impl Client {
         let read = node.member.enter(|| {
             node.group.serves_reads()?;
             let resource = node.tree.resource(&register(name)).expect("the state can be read");
-            Ok(value_of(&resource.expect("it was made in the beginning")))
+            Ok(value_of(&resource.expect("the register was created during setup")))
         });
         tokio::time::sleep(between(&mut self.rng, ms(0), ms(3))).await;
         read
@@ -189,6 +189,6 @@ impl Client {
 
 fn is_success(reply: Bytes) -> bool {
     // An empty reply comes from a planted bug.
-    let status = |reply| convert::response_from_bytes(reply).expect("an answer").status;
+    let status = |reply| convert::response_from_bytes(reply).expect("a response").status;
     reply.is_empty() || matches!(status(reply), StatusCode::Ok | StatusCode::Created)
 }

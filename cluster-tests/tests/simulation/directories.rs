@@ -1,7 +1,8 @@
-//! Directories of many nodes in one thread, with simulated time: what a cluster says when it grows, rests, loses a zone and
-//! starts again.
+//! Runs the metadata group of many nodes in one thread, with simulated time. Measures the traffic when a cluster grows,
+//! idles, loses a zone and restarts.
 //!
-//! `BANYAN_DIRECTORIES` sets the number of nodes (12), `BANYAN_DIRECTORY_SHARDS` that of shards (twice as many).
+//! `BANYAN_DIRECTORIES` sets the number of nodes (12), and `BANYAN_DIRECTORY_SHARDS` the number of shards (twice as
+//! many).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
@@ -33,15 +34,15 @@ use crate::world::ms;
 const FOUNDERS: usize = 3;
 const ZONES: usize = 3;
 const REPLICAS: usize = 3;
-/// Time for a node to answer another one.
+/// Network latency between two nodes.
 const DELAY: Duration = ms(1);
-/// Time after which a question to a node that is off fails, as with gRPC.
+/// Time after which an RPC to a node that is down fails, as with gRPC.
 const SILENCE: Duration = Duration::from_secs(3);
-/// Time that each stage may take.
+/// Timeout for each stage.
 const PATIENCE: Duration = Duration::from_secs(300);
 const GONE_AFTER: Duration = Duration::from_secs(20);
 
-/// Messages between nodes.
+/// Counts the traffic between nodes.
 #[derive(Default)]
 struct Counters {
     frames: AtomicU64,
@@ -49,7 +50,7 @@ struct Counters {
     questions: AtomicU64,
 }
 
-/// The network: directories by address. `None`: the node is off.
+/// The network: each node's `Directory` by address. `None` means that the node is down.
 #[derive(Clone, Default)]
 struct Net {
     directories: Arc<Mutex<BTreeMap<String, Option<Directory>>>>,
@@ -64,7 +65,7 @@ impl Net {
         if matches!(directory, Some(None)) {
             sleep(SILENCE).await;
         }
-        let nobody = || NeighbourError { address: address.to_owned(), why: "nobody there".to_owned() };
+        let nobody = || NeighbourError { address: address.to_owned(), why: "the node is unreachable".to_owned() };
         directory.flatten().ok_or_else(nobody)
     }
 }
@@ -167,7 +168,7 @@ impl Shards for EmptyShards {
     }
 }
 
-/// One run of a node.
+/// One incarnation of a node, from start to kill.
 struct Node {
     id: NodeId,
     member: SimulatedNode,
@@ -196,22 +197,22 @@ struct Cluster {
     net: Net,
     folder: tempfile::TempDir,
     disks: Vec<SimulatedDisk>,
-    /// `None`: it is dead.
+    /// `None` if the node is down.
     nodes: Vec<Option<Arc<Node>>>,
     /// Number of nodes once all have joined.
     count: usize,
     shards: u64,
-    /// Begin of the stage, and the directory at that time.
+    /// Start time of the current stage. `epoch` is the metadata epoch at that time.
     stage: Instant,
     epoch: u64,
-    /// Begin of the test by the machine's clock.
+    /// Wall-clock start time of the test.
     begin: std::time::Instant,
 }
 
-/// The numbers in the formulas.
+/// The variables in the formulas for the limits.
 struct Size {
     nodes: u64,
-    /// Of all shards together.
+    /// Total over all shards.
     replicas: u64,
 }
 
@@ -219,7 +220,7 @@ impl Cluster {
     fn new(count: usize, shards: u64) -> Cluster {
         Cluster {
             net: Net::default(),
-            folder: tempfile::tempdir().expect("a folder"),
+            folder: tempfile::tempdir().expect("a temporary directory"),
             disks: Vec::new(),
             nodes: Vec::new(),
             count,
@@ -238,7 +239,7 @@ impl Cluster {
         Size { nodes: self.count as u64, replicas: REPLICAS as u64 * self.shards }
     }
 
-    /// Starts a node, new or with what its disk keeps, and links it to all others.
+    /// Starts a node, either new or from the contents of its disk, and links it to all other nodes.
     async fn start(&mut self, at: usize) {
         if at == self.nodes.len() {
             self.disks.push(SimulatedDisk::new(at as u64));
@@ -253,7 +254,7 @@ impl Cluster {
         self.nodes[at] = Some(node);
     }
 
-    /// Switches a node off: its links end, and questions to it get no answer.
+    /// Kills a node: its links close, and RPCs to it get no response.
     fn kill(&mut self, at: usize) {
         if let Some(node) = self.nodes[at].take() {
             self.net.directories.lock().insert(address(at), None);
@@ -275,7 +276,7 @@ impl Cluster {
         self.alive().all(|node| node.view().is_some_and(|view| view.map.members.len() == self.count))
     }
 
-    /// Returns true if the directory, the keys' group and every shard have a leader.
+    /// Returns true if the metadata group, the key group and every shard have a leader.
     fn is_led(&self) -> bool {
         let Some(view) = self.alive().next().and_then(|node| node.view()) else { return false };
         let is_led = |shard: &Shard| {
@@ -289,15 +290,15 @@ impl Cluster {
         self.nodes[position(id)].as_deref()
     }
 
-    /// Waits until every shard has a leader and its replicas, evenly spread over the living nodes and their zones, and
-    /// all know it.
+    /// Waits until every shard has a leader and all its replicas, the replicas are spread evenly over the live nodes
+    /// and their zones, and all nodes have the same metadata.
     async fn settle(&self) {
         self.wait_until(Cluster::is_settled).await;
     }
 
     fn is_settled(&self) -> bool {
         let Some(view) = self.alive().next().and_then(|node| node.view()) else { return false };
-        // Nodes that are gone do not delete what they had.
+        // Nodes that are gone do not delete their replicas.
         if view.placed().any(|shard| shard.moving || !shard.leaving.is_empty()) {
             return false;
         }
@@ -324,11 +325,11 @@ impl Cluster {
 
     fn load(&self) -> String {
         let view = self.alive().next().and_then(|node| node.view());
-        view.map_or_else(|| "no directory".to_owned(), |view| format!("{:?}", replicas(&view).values()))
+        view.map_or_else(|| "no cluster metadata".to_owned(), |view| format!("{:?}", replicas(&view).values()))
     }
 }
 
-/// Returns the number of replicas of each node that has some.
+/// Returns the replica count of each node that has replicas.
 fn replicas(view: &View) -> BTreeMap<NodeId, usize> {
     let mut load = BTreeMap::new();
     for node in view.placed().flat_map(|shard| &shard.replicas) {
@@ -338,7 +339,7 @@ fn replicas(view: &View) -> BTreeMap<NodeId, usize> {
 }
 
 fn position(node: NodeId) -> usize {
-    usize::try_from(node.0 - 1).expect("not so many")
+    usize::try_from(node.0 - 1).expect("the number is small")
 }
 
 fn zone(node: NodeId) -> usize {
@@ -353,9 +354,9 @@ async fn start(at: usize, shards: u64, net: &Net, folder: &Path, disk: &Simulate
     let id = NodeId(1 + at as u64);
     let member = SimulatedNode::new(id.0);
     let folder = folder.join(at.to_string());
-    std::fs::create_dir_all(&folder).expect("a folder");
+    std::fs::create_dir_all(&folder).expect("the directory can be created");
     let opened = banyan_storage::simulation::open(&folder, disk, banyan_storage::Config::default());
-    let (store, driver) = opened.expect("what a disk keeps can be opened");
+    let (store, driver) = opened.expect("the disk contents are valid");
     let driver = Arc::new(driver);
     let log = Arc::clone(&driver);
     tokio::spawn(member.scope(async move {
@@ -386,7 +387,7 @@ async fn start(at: usize, shards: u64, net: &Net, folder: &Path, disk: &Simulate
         let links = Links::new(raft.link_queue_bytes_max);
         let groups = Groups::new(id, store.clone(), Arc::clone(&links), raft);
         let directory = Directory::open(config, id, store.clone(), Arc::clone(&groups)).await;
-        (links, groups, directory.expect("what a disk keeps can be opened"))
+        (links, groups, directory.expect("the disk contents are valid"))
     };
     let (links, groups, directory) = member.scope(opening).await;
     net.directories.lock().insert(address(at), Some(directory.clone()));
@@ -395,12 +396,12 @@ async fn start(at: usize, shards: u64, net: &Net, folder: &Path, disk: &Simulate
     tokio::spawn(member.scope(async move {
         let (directory, net) = running;
         let Err(error) = directory.run(net, shards).await;
-        panic!("node {at} ends: {error}");
+        panic!("node {at} stopped: {error}");
     }));
     Arc::new(Node { id, member, links, link_tasks: Mutex::default(), groups, directory, _store: store })
 }
 
-/// One end of a link. Its node sees the link end when it is dropped.
+/// One end of a link. Dropping it closes the link for its node.
 struct LinkEnd {
     member: SimulatedNode,
     link: Option<Link>,
@@ -438,7 +439,7 @@ async fn pump(counters: &Counters, outgoing: &mut FrameStream, to: &SimulatedNod
     while let Some(frame) = outgoing.next().await {
         counters.frames.fetch_add(1, Ordering::Relaxed);
         counters.octets.fetch_add(frame.encoded_len() as u64, Ordering::Relaxed);
-        // Boxed, because most links are silent, and 1,000 nodes have half a million.
+        // Boxed to save memory: most links are idle, and 1,000 nodes have half a million links.
         let deliver = async {
             sleep(DELAY).await;
             to.enter(|| incoming.received(frame))
@@ -449,23 +450,23 @@ async fn pump(counters: &Counters, outgoing: &mut FrameStream, to: &SimulatedNod
     }
 }
 
-/// What was said in a stage of the test.
+/// The traffic in one stage of the test.
 #[derive(Debug)]
 struct Talk {
     time: Duration,
-    /// Changes of the directory.
+    /// Number of metadata changes.
     changes: u64,
-    /// Messages of Raft groups, and their size.
+    /// Number of Raft messages. The next field is their total size.
     frames: u64,
     octets: u64,
-    /// Questions of one node to another.
+    /// Number of RPCs between nodes.
     questions: u64,
-    /// Times that a task of a living node has run.
+    /// Number of times that a task on a live node was polled.
     steps: u64,
 }
 
 impl Cluster {
-    /// Returns what was said since the last call.
+    /// Returns the traffic since the previous call.
     fn talk(&mut self, name: &str) -> Talk {
         let Counters { frames, octets, questions } = &*self.net.counters;
         let epoch = self.alive().map(|node| node.epoch()).max().unwrap_or(0);
@@ -485,10 +486,10 @@ impl Cluster {
 }
 
 #[test]
-fn a_cluster_grows_rests_loses_a_zone_and_starts_again() {
+fn a_cluster_grows_idles_loses_a_zone_and_restarts() {
     let nodes = value_of("BANYAN_DIRECTORIES", 12);
     let shards = value_of("BANYAN_DIRECTORY_SHARDS", 2 * nodes);
-    let mut cluster = Cluster::new(usize::try_from(nodes).expect("not so many"), shards);
+    let mut cluster = Cluster::new(usize::try_from(nodes).expect("the number is small"), shards);
     run(async {
         cluster.stage = Instant::now();
         grow(&mut cluster).await;
@@ -502,7 +503,7 @@ fn a_cluster_grows_rests_loses_a_zone_and_starts_again() {
     });
 }
 
-/// Runs with a simulated clock. The tasks of all nodes end with it, and give their memory back.
+/// Runs `work` with a simulated clock. When it returns, the tasks of all nodes are dropped and their memory is freed.
 fn run(work: impl Future<Output = ()>) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
     runtime.expect("a runtime").block_on(work);
@@ -514,16 +515,16 @@ async fn grow(cluster: &mut Cluster) {
         cluster.start(at).await;
     }
     cluster.settle().await;
-    // By then the directory's log has lost its beginning, so that new nodes need copies.
+    // By then the metadata log has been compacted, so new nodes need snapshots.
     sleep(Duration::from_secs(5)).await;
-    cluster.talk("founded");
+    cluster.talk("initialized");
 
     for at in FOUNDERS..cluster.count {
         cluster.start(at).await;
     }
     cluster.wait_until(Cluster::have_all_joined).await;
     let joined = cluster.talk("joined");
-    // Shards begin to move meanwhile, by one change a second.
+    // Meanwhile, shards start to move, with one change per second.
     assert!(joined.changes <= nodes + joined.time.as_secs(), "one change for each node: {joined:?}");
     assert!(joined.time <= Duration::from_secs(3 + nodes / 100), "{joined:?}");
     // Each node gets the list of all nodes.
@@ -531,26 +532,26 @@ async fn grow(cluster: &mut Cluster) {
 
     cluster.settle().await;
     let grown = cluster.talk("grown");
-    // Each node hears of each replica that has moved.
+    // Each node is informed of each replica that has moved.
     assert!(grown.octets <= 500 * nodes * replicas, "{grown:?}");
-    // The founders have all replicas at first, and each sends a few at a time.
+    // The initial members hold all replicas at first, and each sends a few at a time.
     let sent = replicas / (FOUNDERS * Placement::default().moves_per_node_max) as u64;
     assert!(grown.time <= Duration::from_secs(5 + replicas / nodes * 2 + sent), "{grown:?}");
-    // The work of moving the replicas, and of hearing of it once a second.
+    // The cost of moving the replicas, and of processing one metadata update per second.
     assert!(grown.steps <= 1_000 * replicas + 300 * nodes * grown.time.as_secs(), "{grown:?}");
     sleep(Duration::from_secs(30)).await;
-    cluster.talk("calmed down");
+    cluster.talk("settled");
 }
 
 async fn rest(cluster: &mut Cluster) {
     let Size { nodes, replicas } = cluster.size();
     let seconds = 60;
     sleep(Duration::from_secs(seconds)).await;
-    let rest = cluster.talk("rested");
+    let rest = cluster.talk("idle");
     assert_eq!(rest.changes, 0);
-    // The directory's leader asks each node every five seconds, and sends it five heartbeats a second.
+    // The metadata leader queries each node every five seconds, and sends it five heartbeats per second.
     assert!(rest.questions <= seconds * nodes / 5, "{rest:?}");
-    // All others only look whether the nodes are there with which they share shards.
+    // The other nodes check only the liveness of the nodes with which they share shards.
     let peers = (nodes - 1).min(2 * replicas / nodes + 2);
     assert!(rest.frames <= seconds * (10 * nodes + 3 * nodes * peers), "{rest:?}");
     // Sleeping shards take no steps, so a node is as busy in a large cluster as in a small one.
@@ -559,7 +560,7 @@ async fn rest(cluster: &mut Cluster) {
 
 async fn lose_zone(cluster: &mut Cluster) {
     let Size { nodes, replicas } = cluster.size();
-    let leader = cluster.alive().find(|node| node.leads(GROUP)).expect("the directory has a leader");
+    let leader = cluster.alive().find(|node| node.leads(GROUP)).expect("the metadata group has a leader");
     let lost = zone(leader.id);
     (0..cluster.count).filter(|at| at % ZONES == lost).for_each(|at| cluster.kill(at));
     cluster.wait_until(Cluster::is_led).await;
@@ -567,8 +568,9 @@ async fn lose_zone(cluster: &mut Cluster) {
     assert!(elected.time <= Duration::from_secs(3), "{elected:?}");
 
     sleep(GONE_AFTER).await;
-    let waited = cluster.talk("waited for it");
-    // The directory's leader asks all nodes, and every other node eight silent ones. Both wait for those that are off.
+    let waited = cluster.talk("waited for the zone");
+    // The metadata leader queries all nodes, and every other node queries eight unresponsive ones. Both wait for the
+    // nodes that are down.
     let asked = nodes + 8 * cluster.alive().count() as u64;
     assert!(waited.questions <= asked * GONE_AFTER.as_secs() / (1 + SILENCE.as_secs()), "{waited:?}");
 
@@ -583,7 +585,7 @@ async fn start_again(cluster: &mut Cluster) {
         cluster.start(at).await;
     }
     cluster.wait_until(Cluster::is_led).await;
-    let started = cluster.talk("started again");
+    let started = cluster.talk("restarted");
     assert!(started.time <= Duration::from_secs(5), "{started:?}");
     // Each node takes one step for its link to each other one.
     assert!(started.steps <= nodes * (nodes - 1) + 300 * (nodes + replicas), "{started:?}");
@@ -593,8 +595,8 @@ async fn start_again(cluster: &mut Cluster) {
     assert!(returned.time <= Duration::from_secs(1) * rounds(nodes, replicas), "{returned:?}");
 }
 
-/// Returns the rounds of the directory's leader in which a zone's replicas may move. They depend on the replicas of a node,
-/// not on the size of the cluster.
+/// Returns the maximum number of planning rounds that the metadata leader may need to move a zone's replicas. It
+/// depends on the replicas per node, not on the size of the cluster.
 fn rounds(nodes: u64, replicas: u64) -> u32 {
-    u32::try_from(5 + replicas / nodes * 2).expect("not so many")
+    u32::try_from(5 + replicas / nodes * 2).expect("the number is small")
 }

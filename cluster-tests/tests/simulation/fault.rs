@@ -1,4 +1,4 @@
-//! Faults, which are repaired after a while.
+//! Injects faults and repairs them after a while.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::node::Machine;
 use crate::tree::{GROUP, NODES};
 use crate::world::{World, between, ms};
 
-/// Time limit for a membership change, whatever other faults there are.
+/// Timeout for a membership change, regardless of other faults.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 pub(crate) type Machines = Arc<tokio::sync::Mutex<Vec<Machine>>>;
@@ -137,7 +137,7 @@ async fn members(world: &World, voters: BTreeSet<NodeId>) {
             }
             if start.elapsed() > PATIENCE {
                 let status: Vec<_> = world.nodes().iter().map(|node| node.group.status()).collect();
-                panic!("members are not changed: {changed:?} {status:?}");
+                panic!("the membership change timed out: {changed:?} {status:?}");
             }
         }
         tokio::time::sleep(ms(100)).await;

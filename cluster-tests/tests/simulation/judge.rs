@@ -1,4 +1,4 @@
-//! Checks whether a run has kept all guarantees.
+//! Checks whether a run has upheld all guarantees.
 
 use banyan_model::placement::NodeId;
 use cluster_tests::invariant::{instances, linear};
@@ -6,7 +6,7 @@ use cluster_tests::invariant::{instances, linear};
 use crate::client::ClientHistory;
 use crate::tree::{LOG, RING, RING_INSTANCES, ReplicaContent};
 
-/// Maximum number of steps in the search for an order, for one register.
+/// Maximum number of steps in the search for a linearization of one register's history.
 const STEPS_MAX: u64 = 2_000_000;
 
 /// Compares the clients' histories with the content of each replica.
@@ -28,7 +28,7 @@ pub(crate) fn judge(done: &[ClientHistory], replicas: &[(NodeId, ReplicaContent)
 
     let ring: Vec<u64> = stored.instances[RING].iter().map(|(sequence, _)| *sequence).collect();
     if ring.len() > RING_INSTANCES as usize || ring.windows(2).any(|pair| pair[0] + 1 != pair[1]) {
-        return Err(format!("of the newest {RING_INSTANCES} instances these are kept: {ring:?}"));
+        return Err(format!("expected at most {RING_INSTANCES} consecutive instances, found {ring:?}"));
     }
     let registers: Vec<_> = done.iter().flat_map(|done| done.registers.clone()).collect();
     linear::check(&registers, STEPS_MAX).map_err(|failure| failure.to_string())?;
@@ -42,5 +42,5 @@ fn difference(a: &ReplicaContent, b: &ReplicaContent) -> Option<String> {
     let content = |stored: &ReplicaContent| {
         stored.rows.get(key).map_or("nothing".to_owned(), |value| format!("{value:02x?}"))
     };
-    Some(format!("under {key:02x?} stand {} and {}, and {} more", content(a), content(b), differing.count()))
+    Some(format!("key {key:02x?} has {} and {}; {} more differences", content(a), content(b), differing.count()))
 }

@@ -51,27 +51,27 @@ fn no_seed_breaks_a_promise() {
         let threads: Vec<_> = (0..THREADS).map(|thread| scope.spawn(share(thread))).collect();
         let reports = threads.into_iter().map(|thread| thread.join());
         reports
-            .flat_map(|reports: Result<Vec<Report>, _>| reports.expect("the reason stands above"))
+            .flat_map(|reports: Result<Vec<Report>, _>| reports.expect("a thread panicked; see the output above"))
             .collect()
     });
     println!("{} in {:?}", Report::sum(&reports), start.elapsed());
 }
 
-/// With this seed, a leader that has been removed is asked to change the membership while it still leads. This once
-/// triggered an assertion in openraft.
+/// With this seed, a removed leader receives a membership change while it is still the leader. This guards against an
+/// assertion failure in openraft.
 #[test]
-fn a_leader_that_was_removed_changes_no_members() {
+fn a_removed_leader_does_not_change_the_membership() {
     checked(2408);
 }
 
-/// With this seed, a slow disk is still writing entries that a snapshot also contains. This once triggered another
-/// assertion.
+/// With this seed, a slow disk is still writing entries that a snapshot also contains. This guards against another
+/// assertion failure.
 #[test]
-fn a_snapshot_of_what_is_in_the_log_is_not_installed() {
+fn a_snapshot_that_the_log_already_covers_is_not_installed() {
     checked(10556);
 }
 
-/// Runs a seed; prints how to repeat it if a guarantee was violated.
+/// Runs a seed, and prints how to reproduce the run if a guarantee was violated.
 fn checked(seed: u64) -> Report {
     let _repeat = Repeat(seed);
     let report = run(seed, None);
@@ -81,7 +81,7 @@ fn checked(seed: u64) -> Report {
     report
 }
 
-/// Prints how to repeat a run if it is dropped by a panic.
+/// Prints how to reproduce a run when dropped during a panic.
 struct Repeat(u64);
 
 impl Drop for Repeat {
@@ -122,7 +122,7 @@ fn a_read_without_a_lease_is_found() {
 }
 
 #[test]
-fn a_request_that_is_carried_out_twice_is_found() {
+fn a_request_that_is_executed_twice_is_found() {
     is_found_within(Bug::DropsDedup, 40);
 }
 

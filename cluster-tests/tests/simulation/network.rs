@@ -1,8 +1,8 @@
-//! Connections between the nodes: frames arrive complete and in order while a connection lasts, with delays that depend
-//! on the seed.
+//! Simulated connections between the nodes. While a connection is open, frames arrive complete and in order, with
+//! delays that depend on the seed.
 //!
-//! Frames on a cut path wait: they arrive late if it is repaired soon, and are lost with the connection otherwise. A
-//! node notices the crash of a peer at once, or only after a while.
+//! Frames on a cut path are held back: they arrive late if the path is repaired soon, and are otherwise lost with the
+//! connection. A node notices the crash of a peer either immediately or after a delay.
 
 use banyan_model::placement::NodeId;
 use banyan_proto::v1::RaftFrame;
@@ -68,7 +68,7 @@ fn link(
     let b_in = NodeValue::new(&b.member, at_b.incoming);
     let mut rngs = [(); 2].map(|()| StdRng::seed_from_u64(rng.random())).into_iter();
     let mut pump = |from: NodeId, to: NodeId, outgoing, incoming| {
-        let rng = rngs.next().expect("one for each");
+        let rng = rngs.next().expect("one generator per direction");
         tokio::spawn(pump(world.clone(), (from, to), outgoing, incoming, rng))
     };
     [pump(a.id, b.id, a_out, b_in), pump(b.id, a.id, b_out, a_in)]
@@ -95,17 +95,17 @@ async fn pump(
         // Encode and decode the frame, as a real transport would.
         let bytes = Bytes::from(frame.encode_to_vec());
         world.trace((from, to, &bytes));
-        let frame = RaftFrame::decode(bytes).expect("it was just encoded");
+        let frame = RaftFrame::decode(bytes).expect("the frame was just encoded");
         world.show(|| format!("{from} -> {to} {:?}", frame.messages));
         if !incoming.member.enter(|| incoming.value().received(frame)) {
             break;
         }
     }
-    // The task that maintains the connection drops both ends once it knows that the connection is over.
+    // The task that maintains the connection drops both ends once it detects that the connection has failed.
     std::future::pending::<()>().await;
 }
 
-/// A value that belongs to a node and is held elsewhere; it is dropped in the node's own context.
+/// A value that belongs to a node but is held outside it. The value is dropped in the node's own context.
 struct NodeValue<T> {
     member: SimulatedNode,
     value: Option<T>,
@@ -117,11 +117,11 @@ impl<T> NodeValue<T> {
     }
 
     fn get(&mut self) -> &mut T {
-        self.value.as_mut().expect("it is taken in drop only")
+        self.value.as_mut().expect("only drop takes the value")
     }
 
     fn value(&self) -> &T {
-        self.value.as_ref().expect("it is taken in drop only")
+        self.value.as_ref().expect("only drop takes the value")
     }
 }
 

@@ -1,4 +1,4 @@
-//! A node: the parts that survive a crash, and one run of its process.
+//! A simulated node: the state that survives a crash, and one incarnation of its process.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ pub(crate) struct Machine {
     rng: StdRng,
 }
 
-/// One run of a node's process.
+/// One incarnation of a node's process, from start to crash.
 pub(crate) struct RunningNode {
     pub(crate) id: NodeId,
     pub(crate) member: SimulatedNode,
@@ -57,7 +57,7 @@ impl Machine {
         let member = SimulatedNode::new(self.rng.random());
         let (store, hands) =
             banyan_storage::simulation::open(&self.dir, &self.disk, banyan_storage::Config::default())
-                .expect("what a disk keeps can be opened");
+                .expect("the disk contents are valid");
         let hands = Arc::new(hands);
         let id = self.id;
         let [for_log, for_state] = [(); 2].map(|()| StdRng::seed_from_u64(self.rng.random()));
@@ -78,7 +78,7 @@ impl Machine {
                 }
             })
             .await;
-        let group = group.expect("what a disk keeps can be started");
+        let group = group.expect("the group starts from the disk contents");
         let running = RunningNode { id, member, links, groups, group, tree, state, hands, _store: store };
         let running = Arc::new(running);
         world.started(running.clone());
@@ -90,7 +90,7 @@ impl Machine {
         let Some(running) = world.gone(self.id) else { return };
         running.member.kill();
         if self.rng.random_ratio(1, 4) {
-            // The write had reached the disk, without an acknowledgement.
+            // The write reached the disk but was not acknowledged.
             running.hands.write_log();
         }
         self.disk = self.disk.cut();

@@ -1,4 +1,4 @@
-//! One run: found the cluster, inject faults, repair them, check the result.
+//! One run: initialize the cluster, inject faults, repair them, and check the result.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -20,7 +20,7 @@ use crate::world::{World, between, ms};
 use crate::{broken, judge};
 
 const CLIENTS: u64 = 4;
-/// Time limit for the nodes to agree after all faults are repaired.
+/// Timeout for the replicas to converge after all faults are repaired.
 const REST: Duration = Duration::from_secs(40);
 
 /// Result of a run.
@@ -39,7 +39,7 @@ pub(crate) struct Report {
 /// Runs a seed; the same seed gives the same run.
 pub(crate) fn run(seed: u64, bug: Option<Bug>) -> Report {
     planted::choose(bug);
-    let dir = tempfile::tempdir().expect("a temporary folder");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
     let runtime = runtime.expect("a runtime");
     let report = runtime.block_on(async {
@@ -70,7 +70,7 @@ async fn play(world: &World, dir: &std::path::Path) -> (Result<(), String>, Vec<
     let mut machines = Vec::new();
     for id in NODES {
         let mut machine = Machine::new(id, dir.join(id.to_string()), world);
-        std::fs::create_dir(dir.join(id.to_string())).expect("the folder is new");
+        std::fs::create_dir(dir.join(id.to_string())).expect("the directory is new");
         machine.start(world).await;
         machines.push(machine);
     }
@@ -138,7 +138,7 @@ async fn at_rest(world: &World) -> Result<Vec<(NodeId, ReplicaContent)>, String>
                 |node: &Arc<RunningNode>| NODES.into_iter().filter(|peer| node.groups.is_up(*peer)).collect();
             let node_status = |node: &Arc<RunningNode>| (node.id, up(node), node.group.status());
             let status: Vec<(NodeId, Vec<NodeId>, _)> = nodes.iter().map(node_status).collect();
-            return Err(format!("the nodes do not come to rest (links, condition): {status:?}"));
+            return Err(format!("the nodes did not converge (node, links, status): {status:?}"));
         }
         tokio::time::sleep(ms(50)).await;
     }
@@ -155,7 +155,7 @@ fn is_level(nodes: &[Arc<RunningNode>]) -> bool {
 }
 
 impl Report {
-    /// Summarises many runs in words.
+    /// Returns a one-line summary of many runs.
     pub(crate) fn sum(reports: &[Report]) -> String {
         let mut faults: BTreeMap<&str, u64> = BTreeMap::new();
         for (fault, count) in reports.iter().flat_map(|report| &report.faults) {
@@ -164,7 +164,7 @@ impl Report {
         let sum = |count: fn(&Report) -> u64| reports.iter().map(count).sum::<u64>();
         let time: Duration = reports.iter().map(|report| report.time).sum();
         format!(
-            "{} seeds, {} steps, {time:?} of their time; writes acknowledged {}, unknown {}; reads {}; faults {faults:?}",
+            "{} seeds, {} steps, {time:?} of simulated time; writes acknowledged {}, unknown {}; reads {}; faults {faults:?}",
             reports.len(),
             sum(|report| report.steps),
             sum(|report| report.acknowledged),

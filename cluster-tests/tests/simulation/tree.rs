@@ -29,7 +29,7 @@ pub(crate) const RING_INSTANCES: i64 = 5;
 
 /// Attribute that holds a register's value.
 const VALUE: &str = "searchStrings";
-/// Length of a physical key before the model's part, in octets.
+/// Length in bytes of the physical key prefix that precedes the model's key.
 const PREFIX_BYTES: usize = 9;
 
 pub(crate) fn scl() -> Arc<Scl> {
@@ -44,7 +44,7 @@ pub(crate) fn shard() -> Shard {
 }
 
 fn path(text: &str) -> Path {
-    Path::parse(text).expect("a sound path")
+    Path::parse(text).expect("a valid path")
 }
 
 pub(crate) fn register(name: &str) -> Path {
@@ -124,7 +124,7 @@ impl ReplicaContent {
                 rows.insert(key.to_vec(), value.to_vec());
                 ControlFlow::Continue(())
             });
-            collected.expect("the disk is there");
+            collected.expect("the disk is readable");
         }
         let instances = [LOG, RING].map(|name| (name, instances(&rows, &container(name)))).into();
         ReplicaContent { rows, instances }
@@ -133,7 +133,7 @@ impl ReplicaContent {
 
 fn instances(rows: &BTreeMap<Vec<u8>, Vec<u8>>, container: &Path) -> Vec<(u64, String)> {
     let first = Key::instance(container, 0).bytes;
-    // The sequence number follows the container, in eight octets.
+    // The key ends with the eight-byte sequence number, after the container.
     let prefix = &first[..first.len() - 8];
     let of_container = rows.iter().filter(|(key, _)| key[PREFIX_BYTES..].starts_with(prefix));
     let decoded = of_container.filter_map(|(_, value)| {

@@ -27,9 +27,9 @@ pub(crate) struct World {
 struct Inner {
     seed: u64,
     nodes: BTreeMap<NodeId, Arc<RunningNode>>,
-    /// Directed pairs of nodes whose messages are lost.
+    /// Directed pairs of nodes whose messages are blocked.
     cut: BTreeSet<(NodeId, NodeId)>,
-    /// Clients pause until then.
+    /// Clients pause until this time.
     idle_until: Instant,
     /// Maximum duration of a sync, by node.
     slow_disks: BTreeMap<NodeId, Duration>,
@@ -59,7 +59,7 @@ impl World {
         }
     }
 
-    /// Returns a separate generator for each caller; the same for the same seed.
+    /// Returns a separate random number generator for each caller, derived deterministically from the seed.
     pub(crate) fn rng(&self, who: u64) -> StdRng {
         StdRng::seed_from_u64(self.inner.lock().seed.wrapping_mul(0x2545_f491_4f6c_dd1d) ^ who)
     }
@@ -77,7 +77,7 @@ impl World {
         inner.steps += 1;
     }
 
-    /// Prints an event if that is enabled.
+    /// Prints an event if `BANYAN_SIMULATION_SHOW` is set.
     pub(crate) fn show(&self, what: impl FnOnce() -> String) {
         static SHOWN: LazyLock<bool> = LazyLock::new(|| std::env::var_os("BANYAN_SIMULATION_SHOW").is_some());
         if *SHOWN {
@@ -119,8 +119,8 @@ impl World {
         node
     }
 
-    /// Returns the leader. A deposed node that does not know of its successor also believes to lead, but in an older
-    /// term.
+    /// Returns the leader with the highest term. A deposed leader that does not know of its successor still considers
+    /// itself the leader, but in an older term.
     pub(crate) fn leader(&self) -> Option<Arc<RunningNode>> {
         let leadership = |node: &Arc<RunningNode>| *node.group.leadership().borrow();
         let leading = self.nodes().into_iter().filter(|node| leadership(node).ready);
@@ -158,17 +158,17 @@ impl World {
         self.proposed.notify_waiters();
     }
 
-    /// Waits for the next such signal.
+    /// Waits until a node receives the next write.
     pub(crate) async fn next_proposal(&self) {
         self.proposed.notified().await;
     }
 
-    /// Signals that a node has answered a write; the client has not received the answer yet.
+    /// Signals that a node has responded to a write. The client has not received the response yet.
     pub(crate) fn acknowledges(&self) {
         self.acknowledged.notify_waiters();
     }
 
-    /// Waits for the next such signal.
+    /// Waits until a node responds to the next write.
     pub(crate) async fn next_acknowledgement(&self) {
         self.acknowledged.notified().await;
     }

@@ -10,11 +10,11 @@ use tokio::time::timeout;
 use super::{Endpoint, Failure, Login, Reason, Target, Value, etsi, onem2m};
 use crate::columns::{Transport, Way};
 
-/// DTLS drops the records of a client with a wrong key, so silence for this time counts as a rejection.
+/// DTLS drops records from a client with a wrong key, so a handshake that stalls for this long counts as rejected.
 const SILENCE: Duration = Duration::from_secs(4);
 const JSON: u32 = 50;
 const SENML_JSON: u32 = 110;
-/// The options of oneM2M (TS-0008, 6.2.2.4).
+/// oneM2M option numbers (TS-0008, 6.2.2.4).
 const RESOURCE_TYPE: u16 = 267;
 const RELEASE: u16 = 271;
 const ORIGINATOR: u16 = 279;
@@ -132,7 +132,8 @@ fn content_format(media_type: &str) -> u32 {
     }
 }
 
-/// Returns the payload of an LwM2M Send: a record for each number of a JSON list, or else one with the value as text.
+/// Returns the payload of an LwM2M Send: one record per number if the value is a JSON array, otherwise a single text
+/// record.
 fn senml(value: &Value) -> String {
     let name = "/10241/0/1";
     let records = match serde_json::from_slice::<Vec<u64>>(&value.bytes) {

@@ -1,4 +1,4 @@
-//! The first two messages of a TR-069 or OMA DM session, which is as far as the guards are concerned.
+//! The first two messages of a TR-069 or OMA DM session, which are enough to exercise the guards.
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use cluster_tests::body::element;
@@ -22,7 +22,7 @@ impl Device {
         Device { http: Http::new(endpoint), continuation: None, is_readable_by_page: false }
     }
 
-    /// Logs in with a message that has the value as the manufacturer's name.
+    /// Authenticates with a message that carries the value as the manufacturer name.
     pub(super) async fn start_session(&mut self, value: &Value) -> Result<(), Failure> {
         let manufacturer = String::from_utf8_lossy(&value.bytes);
         let Endpoint { login: Login::Password { user, password }, column, .. } = self.http.endpoint.clone()
@@ -65,7 +65,7 @@ impl Device {
         Ok(())
     }
 
-    /// Sends the second message, which only the session authenticates.
+    /// Sends the second message, which is authenticated only by the session.
     pub(super) async fn continue_session(&mut self) -> Result<(), Failure> {
         let request = self.continuation.take().expect("a session is open");
         self.send(&request).await.map(drop)
@@ -74,7 +74,7 @@ impl Device {
     async fn send(&mut self, request: &Request) -> Result<Response, Failure> {
         let response = self.http.send(request).await?;
         self.is_readable_by_page = response.is_readable_by_page;
-        // The first status of an OMA DM reply is that of the header, with the result of the login.
+        // The first status in an OMA DM reply refers to the header and contains the authentication result.
         let reply = String::from_utf8_lossy(&response.body);
         let status = reply.split_once("<Cmd>SyncHdr</Cmd>").and_then(|(_, rest)| element(rest, "Data"));
         match status.and_then(|status| status.parse().ok()) {

@@ -1,4 +1,4 @@
-//! The JSON documents of ETSI M2M.
+//! Builds and parses ETSI M2M JSON documents.
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use serde_json::{Value as Json, json};

@@ -1,4 +1,4 @@
-//! The rejections of all protocols in common terms.
+//! A protocol-independent representation of rejections.
 
 use std::{fmt, io};
 
@@ -11,7 +11,7 @@ pub(crate) enum Reason {
     /// 401, 403, or a rejected login or handshake.
     Denied,
     NotFound,
-    /// 408: a poll has ended without a message.
+    /// 408: a poll timed out without a message.
     Idle,
     Conflict,
     TooLarge,
@@ -19,7 +19,7 @@ pub(crate) enum Reason {
     Throttled,
     /// 503, or MQTT's "quota exceeded".
     Busy,
-    /// The server has ended the connection, stream or observation.
+    /// The server has closed the connection, stream or observation.
     Closed,
     /// The server has violated the protocol.
     Malformed,

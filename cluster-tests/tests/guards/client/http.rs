@@ -10,7 +10,7 @@ use crate::columns::Way;
 
 const ALLOW_ORIGIN: &str = "access-control-allow-origin";
 
-/// A persistent connection, which is opened again if the server has closed it after a response.
+/// A persistent connection that is reopened if the server closed it after a response.
 pub(super) struct Http {
     pub(super) endpoint: Endpoint,
     connection: Option<Connection<Box<dyn Stream>>>,
@@ -40,7 +40,7 @@ impl Request {
     }
 }
 
-/// A response with a status of success.
+/// A response with a 2xx status.
 pub(super) struct Response {
     pub(super) body: Vec<u8>,
     pub(super) cookie: Option<String>,
@@ -71,7 +71,8 @@ impl Http {
         result
     }
 
-    /// Opens a stream of events on a new connection. The flag tells whether the page of the Origin may read it.
+    /// Opens an event stream on a new connection. The flag is true if a page from the request's Origin may read the
+    /// stream.
     pub(super) async fn events(&self, path: String) -> Result<(EventStream<Box<dyn Stream>>, bool), Failure> {
         let request = Request { headers: "Accept: text/event-stream\r\n".to_owned(), ..Request::get(path) };
         let events = EventStream::open(self.open().await?, &self.encode(&request)).await?;
@@ -95,7 +96,7 @@ impl Http {
         }
     }
 
-    /// Opens a connection, which on mId starts with a service connection.
+    /// Opens a connection. On mId, also establishes the service connection.
     async fn open(&self) -> Result<Box<dyn Stream>, Failure> {
         let column = self.endpoint.column;
         let mut stream = self.endpoint.open_stream().await?;
@@ -114,7 +115,7 @@ impl Http {
         let endpoint = &self.endpoint;
         let mut head = format!("{method} {path} HTTP/1.1\r\n{}{headers}", endpoint.page_headers());
         match &endpoint.login {
-            // OMA DM logs in within the body, and a cookie stands for the login of a TR-069 session.
+            // OMA DM authenticates in the body, and a TR-069 session uses a cookie after the first request.
             _ if endpoint.column.way == Way::OmaDm || headers.contains("Cookie: ") => {}
             Login::Token(token) => head += &format!("Authorization: Bearer {token}\r\n"),
             Login::Password { user, password } => {
@@ -129,7 +130,8 @@ impl Http {
             head += &format!("X-M2M-Origin: {}\r\nX-M2M-RI: 1\r\nX-M2M-RVI: 3\r\n", endpoint.name());
         }
         head += &format!("Content-Length: {}\r\n", body.len());
-        // Like curl, ask before sending a large body: the server rejects it early and closes the connection.
+        // Like curl, send `Expect: 100-continue` for a large body, because the server rejects it early and closes the
+        // connection.
         if body.len() > 1 << 20 && !endpoint.column.is_managed_device() {
             return (head + "Expect: 100-continue\r\n\r\n").into_bytes();
         }

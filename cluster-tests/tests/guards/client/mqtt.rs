@@ -22,7 +22,7 @@ pub(super) struct Mqtt {
     /// Received bytes of incomplete packets.
     input: Vec<u8>,
     id: u16,
-    /// Messages that the test has not taken yet.
+    /// Messages that the test has not consumed yet.
     messages: VecDeque<Vec<u8>>,
 }
 
@@ -179,7 +179,7 @@ fn parse_publish(first: u8, body: &[u8]) -> Option<(&[u8], &[u8])> {
     let mut properties = body.split_off(..length)?;
     while let Some(property) = properties.split_off_first() {
         let is_valid = match property {
-            // The payload format indicator: 1 promises UTF-8.
+            // Payload format indicator: 1 means that the payload must be UTF-8.
             0x01 => *properties.split_off_first()? == 0 || str::from_utf8(body).is_ok(),
             0x02 => properties.split_off(..4).is_some(),
             0x03 | 0x08 => take_text(&mut properties).is_some(),

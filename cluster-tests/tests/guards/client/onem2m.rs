@@ -33,7 +33,7 @@ pub(super) fn content(document: &Json) -> Result<Vec<u8>, Failure> {
     }
 }
 
-/// Adds the response status code, which tells more than the status of HTTP or CoAP.
+/// Adds the oneM2M response status code, which is more specific than the HTTP or CoAP status.
 pub(super) fn refine(failure: Failure, code: Option<u32>) -> Failure {
     let Some(code) = code else { return failure };
     let reason = match code {

@@ -23,7 +23,7 @@ pub(super) struct Web {
     /// The open poll. It runs as a task, so that it stays open while the test does something else.
     poll: JoinSet<(Http, Result<Response, Failure>)>,
     poll_path: String,
-    /// Polled values that the test has not taken yet.
+    /// Polled values that the test has not consumed yet.
     polled: VecDeque<Vec<u8>>,
     pub(super) is_readable_by_page: bool,
 }
@@ -77,7 +77,7 @@ impl Web {
         }
     }
 
-    /// Creates a channel of the client with the name of the container, and subscribes it to the container.
+    /// Creates a channel for the client, named after the container, and subscribes the channel to the container.
     pub(super) async fn create_channel(&mut self, target: &Target) -> Result<(), Failure> {
         let Endpoint { entity, host, .. } = &self.endpoint;
         let client = self.endpoint.name();
@@ -106,7 +106,7 @@ impl Web {
         };
         for request in requests {
             match self.send(&request).await {
-                // An earlier attempt has created it.
+                // An earlier attempt has already created the resource.
                 Ok(_) | Err(Failure { reason: Reason::Conflict, .. }) => {}
                 Err(failure) => return Err(failure),
             }
@@ -160,7 +160,7 @@ impl Web {
         }
     }
 
-    /// Waits for the response to the open poll. A poll that ends without a message is no failure.
+    /// Waits for the response to the open poll. A poll that times out without a message is not a failure.
     pub(super) async fn finish_poll(&mut self) -> Result<(), Failure> {
         let task = self.poll.join_next().await.expect("a poll is open");
         let (http, result) = task.expect("a poll does not panic");

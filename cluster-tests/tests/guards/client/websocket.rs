@@ -34,7 +34,7 @@ pub(super) fn frame(payload: &[u8]) -> Vec<u8> {
     [&[0x82], &length[..], &[0; 4], payload].concat()
 }
 
-/// Takes the payload of the first frame from the input; `None` while the frame is incomplete.
+/// Removes the first frame from the input and returns its payload, or `None` if the frame is incomplete.
 pub(super) fn take_payload(input: &mut Vec<u8>) -> Result<Option<Vec<u8>>, Failure> {
     let [first, second, ..] = input[..] else { return Ok(None) };
     let start = match second {

@@ -10,7 +10,7 @@ use crate::wait::eventually;
 const READINGS_MAX: usize = 10_000;
 const LABELS_MAX: usize = 100;
 
-/// Too many readings are rejected. They must not be acknowledged and then be missing from `readings`.
+/// A value with too many readings must be rejected. It must not be acknowledged and then be missing from `readings`.
 pub(super) async fn readings(site: &Site, column: Column) -> Cell {
     exempt(!column.stores(), "the client stores no value in a container")?;
     let is_instance = matches!(column.way, Way::Http | Way::Coap) || column.is_onem2m();

@@ -1,5 +1,5 @@
-//! The check that all rows about credentials share: once a credential is invalid, an edge rejects new requests with it
-//! and ends everything that is open.
+//! The check shared by all credential rows: once a credential is invalid, an edge rejects new requests that use it and
+//! closes everything that was opened with it.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::matrix::{Cell, Verdict, require};
 use crate::site::{Account, Server, Site};
 use crate::wait::{eventually, patience, within};
 
-/// Time that the other parts of an edge get after it has rejected the first new request.
+/// Grace period for the other components of an edge, after the edge has rejected the first new request.
 const GRACE: Duration = Duration::from_secs(2);
 const SECRET: &str = "stored after the credential became invalid";
 
@@ -35,7 +35,7 @@ impl<'a> Trial<'a> {
     ) -> Result<Trial<'a>, Verdict> {
         let mut client = working_client(site, edge, &account).await?;
         if matches!(account.column.way, Way::Tr069 | Way::OmaDm) {
-            // A session can be continued. That may end it, so the device starts another one.
+            // Check that a session can be continued. That may close the session, so the device starts another one.
             eventually(async || {
                 client.request(&account.container).await?;
                 client.resume(&account.container).await?;
@@ -44,13 +44,13 @@ impl<'a> Trial<'a> {
             .await?;
         }
         if account.column.is_poll() {
-            // The next poll has been started. No response tells that it has arrived, so it gets some time.
+            // The next poll has been sent. No response confirms its arrival, so allow some time.
             sleep(Duration::from_millis(500)).await;
         }
         Ok(Trial { site, edge, account, is_container_deleted: false, client })
     }
 
-    /// Checks the effect of the credential's end.
+    /// Checks that the invalidated credential no longer grants access.
     pub(super) async fn verify(mut self) -> Cell {
         self.rejects_new_requests().await?;
         let column = self.account.column;
@@ -76,7 +76,7 @@ impl<'a> Trial<'a> {
         .await
     }
 
-    /// The edge must close by itself, without a request or a value that prompts it.
+    /// Checks that the edge closes the connection on its own, without a request or a new value as the trigger.
     async fn closes(&mut self) -> Cell {
         if let Ok(result) = timeout(patience(), self.end()).await {
             return result;
@@ -116,7 +116,7 @@ fn is_end(failure: &Failure) -> bool {
     matches!(failure.reason, Reason::Denied | Reason::Closed)
 }
 
-/// Runs a check for each of the two edges concurrently. It also gets the other edge.
+/// Runs a check concurrently for each of the two edges. The check's second argument is the other edge.
 pub(super) async fn at_both<'a, T>(
     [first, second]: [&'a Server; 2],
     check: impl AsyncFn(&'a Server, &'a Server) -> Result<T, Verdict>,
@@ -124,7 +124,7 @@ pub(super) async fn at_both<'a, T>(
     join_all([Box::pin(check(first, second)), Box::pin(check(second, first))]).await.into_iter().collect()
 }
 
-/// Verifies the trials of a row in which one event has ended all credentials.
+/// Verifies the trials of a row in which one event has invalidated all credentials.
 pub(super) async fn verify_all<'a>(
     trials: Vec<Result<Vec<Trial<'a>>, Verdict>>,
     verify: impl AsyncFn(Trial<'a>) -> Cell,

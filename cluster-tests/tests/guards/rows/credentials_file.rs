@@ -24,7 +24,7 @@ pub(super) async fn deleted(site: &Site, edges: [&Server; 2]) -> Vec<Cell> {
     verify_all(edit(site, edges, None).await, Trial::verify).await
 }
 
-/// Opens a trial for each column and edge, then changes all their entries at once.
+/// Opens a trial for each column and edge, then changes all their entries in one write of the file.
 async fn edit<'a>(
     site: &'a Site,
     edges: [&'a Server; 2],
@@ -33,7 +33,7 @@ async fn edit<'a>(
     let trials = for_all_columns(async |column| {
         exempt(
             column.is_gateway(),
-            "a gateway has credentials only in its settings, which it reads at its start",
+            "a gateway has credentials only in its settings, which it reads at startup",
         )?;
         exempt(column.authenticates_by_address(), "the credential is a source address in the settings")?;
         exempt(column.is_mid(), "the credentials file is not valid on mId")?;

@@ -5,7 +5,7 @@ use crate::columns::{Column, Transport};
 use crate::matrix::{Cell, exempt};
 use crate::site::{Server, Site};
 
-/// The device is rejected whichever credential it presents: the password from `device add`, or its factory's.
+/// The device is rejected whichever credential it presents: the password from `device add`, or its factory credential.
 pub(super) async fn removed(site: &Site, edges: [&Server; 2], column: Column) -> Cell {
     applies(column)?;
     for has_factory_credential in [false, true] {
@@ -41,7 +41,7 @@ pub(super) async fn deleted(site: &Site, edges: [&Server; 2], column: Column) ->
 fn applies(column: Column) -> Cell {
     exempt(
         column.is_gateway(),
-        "a gateway has credentials only in its settings, which it reads at its start",
+        "a gateway has credentials only in its settings, which it reads at startup",
     )?;
     exempt(column.authenticates_by_address(), "the credential is a source address in the settings")?;
     let is_device = column.is_managed_device() || column.transport == Transport::Dtls && !column.is_onem2m();

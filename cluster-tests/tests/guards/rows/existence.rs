@@ -36,7 +36,7 @@ pub(super) async fn check(site: &Site, column: Column) -> Cell {
         let hidden = responses(existing).await?;
         // MQTT grants a subscription to a container that does not exist yet.
         require(column.is_mqtt() && column.subscribes() || !hidden.contains("Ok("), || {
-            format!("a stranger gets {hidden}")
+            format!("an unauthorized client gets {hidden}")
         })?;
         for missing in [&no_container, &no_owner] {
             let other = responses(missing).await?;
@@ -49,7 +49,7 @@ pub(super) async fn check(site: &Site, column: Column) -> Cell {
     .await
 }
 
-/// A device names only its user, so a wrong secret must look like an unknown user.
+/// A device sends only its user name, so a wrong secret must be indistinguishable from an unknown user.
 async fn users(site: &Site, server: &Server, account: &Account) -> Cell {
     let known = server.endpoint(&site.with_wrong_secret(account));
     let mut unknown = known.clone();

@@ -10,9 +10,9 @@ use crate::columns::Column;
 use crate::matrix::{Cell, for_all_columns};
 use crate::site::{Server, Site};
 
-/// A longer lifetime is tried if the positive control has not finished in time, as on a busy machine.
+/// The next longer lifetime is tried if the positive control does not finish in time, as can happen on a busy machine.
 const LIFETIMES_S: [u64; 3] = [10, 30, 120];
-/// Limit of trials that are opened concurrently, so that no lifetime is spent in a queue.
+/// Maximum number of trials that are opened concurrently, so that credentials do not expire while waiting in a queue.
 const OPENING_MAX: usize = 8;
 
 pub(super) async fn row(site: &Site, edges: [&Server; 2]) -> Vec<Cell> {

@@ -1,5 +1,5 @@
-//! Failed logins count towards the limit of their source: that for requests, or that for handshakes if the handshake is
-//! the login.
+//! Failed logins count against the source's rate limit: the request limit, or the handshake limit if the handshake
+//! authenticates the client.
 
 use super::rate::stays_within_limit;
 use super::{needs_limits, prepare};
@@ -19,8 +19,8 @@ pub(super) async fn check(site: &Site, by_requests: &Server, by_handshakes: &Ser
     eventually(async || Client::attempt(&edge.endpoint(&account), container).await).await?;
 
     if column.transport == Transport::Dtls {
-        // A wrong key gets silence, as a handshake above the limit does. The limit applies before the key is known, so
-        // the right key measures it.
+        // The edge drops a handshake with a wrong key, just as it drops one above the limit. The limit applies before
+        // the key is known, so the correct key can be used to measure it.
         let endpoint = edge.endpoint(&account);
         return stays_within_limit(async || Ok(Client::connect(&endpoint).await.is_ok())).await;
     }

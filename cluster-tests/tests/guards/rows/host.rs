@@ -1,5 +1,5 @@
-//! A server in open mode on the loopback interface rejects a foreign Host. A web page whose name has been made to
-//! resolve to the loopback address sends such a Host, with the matching Origin.
+//! A server in open mode on the loopback interface rejects a foreign Host header. In DNS rebinding, a web page whose
+//! name resolves to the loopback address sends such a Host, with the matching Origin.
 
 use super::working_client;
 use crate::client::{Client, Failure, Reason};

@@ -1,4 +1,4 @@
-//! Only pages of the origins in `cors.origins` can use a listener from a browser.
+//! Only pages from the origins in `cors.origins` can use a listener from a browser.
 
 use super::prepare;
 use crate::client::{Client, Failure, Reason};
@@ -46,13 +46,13 @@ pub(super) async fn check(site: &Site, edge: &Server, column: Column) -> Cell {
             Err(failure) => Err(failure.into()),
         }
     };
-    // Gateways, SCLs and devices have no origins that they allow.
+    // Listeners for gateways, SCLs and devices allow no origins.
     let has_origins = !column.is_gateway() && !column.is_mid() && !column.is_managed_device();
     let control = eventually(async || is_usable(has_origins.then_some(ALLOWED)).await).await?;
     require(control == Some(has_origins), || format!("the positive control is not accepted: {control:?}"))?;
     for origin in FOREIGN {
         let result = eventually(async || is_usable(Some(origin)).await).await?;
-        require(result != Some(true), || format!("a page of {origin} is allowed"))?;
+        require(result != Some(true), || format!("a page from {origin} is allowed"))?;
     }
     Ok(())
 }

@@ -11,7 +11,7 @@ use super::credential::{Trial, at_both, verify_all};
 use crate::matrix::{Cell, for_all_columns};
 use crate::site::{Server, Site};
 
-/// Time for which the edges run without the node.
+/// How long the edges run without the node.
 const OUTAGE: Duration = Duration::from_secs(2);
 
 pub(super) async fn row(site: &Site, edges: [&Server; 2], during_outage: impl AsyncFnOnce()) -> Vec<Cell> {
@@ -25,7 +25,8 @@ pub(super) async fn row(site: &Site, edges: [&Server; 2], during_outage: impl As
     let link = site.link.as_ref().expect("the site has a link");
     link.cut();
     sleep(OUTAGE).await;
-    // The node sends requests to itself through the link, too. So the edges are frozen for the rest of their outage.
+    // The node also sends requests to itself through the link, so restore the link and freeze the edges for the rest of
+    // the outage.
     site.signal_edges(Signal::Stop);
     link.restore();
     for result in join_all(trials.iter().flatten().flatten().map(|trial| site.revoke(&trial.account))).await {

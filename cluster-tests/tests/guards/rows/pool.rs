@@ -1,5 +1,5 @@
-//! The pools of streams, polls, watches and DTLS sessions. A client that wants more than a pool has is told so, and
-//! leaves room for another identity. Each column has its own processes, since it fills their pools.
+//! The pools of streams, polls, watches and DTLS sessions. A client that exceeds a pool's limit gets an error, and
+//! capacity remains for other identities. Each column has its own processes, because it fills their pools.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::matrix::{Cell, Matrix, Verdict, exempt, for_all_columns, require};
 use crate::site::{Account, Options, Server, Site};
 use crate::wait::{eventually, patience};
 
-/// Less than the service connections that an M2M node may have, since each client on mId opens one.
+/// Below the limit on service connections per M2M node, because each mId client opens one.
 const POOL: usize = 5;
 const SITES_MAX: usize = 4;
 
@@ -31,10 +31,11 @@ pub(super) async fn rows(matrix: &Matrix) -> (Vec<Cell>, Vec<Cell>) {
         )?;
         exempt(
             !is_session && !column.subscribes(),
-            "the client takes nothing from a pool that has a setting",
+            "the client uses no pool with a configurable limit",
         )?;
         let _permit = sites.acquire().await;
-        // The node's pool is for MQTT. It is larger, so that a stream meets the limit of the edge first.
+        // The node's pool is tested with MQTT. For other columns it is larger, so that a stream reaches the edge's
+        // limit first.
         let node_settings =
             format!("request.observers_max = {}", if column.is_mqtt() { POOL } else { 8 * POOL });
         let edge_settings =
@@ -79,7 +80,7 @@ async fn fill(
 ) -> Result<Option<Failure>, Verdict> {
     let mut account = account.clone();
     for number in 0..POOL {
-        // A channel has room for few polls, so each gets its own. An AE can have only one channel.
+        // A channel accepts only a few polls, so each poll gets its own channel. An AE can have only one channel.
         if account.column.way == Way::LongPoll {
             account.container.name = format!("c{number}");
             let container = json!({"container": {"id": account.container.name}});
@@ -95,13 +96,14 @@ async fn fill(
     if !account.column.is_poll() || first_end(clients).await.is_none() {
         return Ok(None);
     }
-    // The rejection of a poll is its response. The rejected clients poll again, in case the positive control still had
-    // a place in the pool.
+    // A poll is rejected only in its response. The rejected clients poll again, in case the positive control still held
+    // a slot in the pool.
     sleep(Duration::from_secs(1)).await;
     Ok(first_end(clients).await)
 }
 
-/// A session above the limit ends the one that has been silent longest, but never that of a modest identity.
+/// A session above the limit evicts the session that has been idle longest, but never one of an identity with few
+/// sessions.
 async fn sessions(site: &Site, edge: &Server, column: Column) -> Result<(Cell, Cell), Verdict> {
     let modest = site.account(column).await?;
     let greedy = site.account(column).await?;

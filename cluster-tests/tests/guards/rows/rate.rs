@@ -1,4 +1,4 @@
-//! The limits on requests per second of one identity and of one source.
+//! The request rate limits per identity and per source.
 
 use std::time::Instant;
 
@@ -35,8 +35,8 @@ pub(super) async fn check(site: &Site, edge: &Server, column: Column) -> Cell {
     Ok(recovery.map_err(|failure| format!("after the limit the client keeps getting {failure}"))?)
 }
 
-/// Sends requests as fast as possible; each returns true if it has passed the limit. A slow machine only raises the
-/// number that may pass.
+/// Sends requests as fast as possible. `request` returns true if the rate limiter let it through. A slow machine only
+/// raises the number that may pass.
 pub(super) async fn stays_within_limit(mut request: impl AsyncFnMut() -> Result<bool, String>) -> Cell {
     let start = Instant::now();
     let mut passed = 0;

@@ -1,4 +1,4 @@
-//! A credential is replaced. Once the new one has been used at one edge, the old one ends at the other edge, too.
+//! A credential is replaced. Once the new one has been used at one edge, the other edge also rejects the old one.
 
 use super::credential::{Trial, at_both};
 use crate::client::Client;

@@ -9,7 +9,7 @@ use crate::wait::eventually;
 
 pub(super) const CONTENT_BYTES_MAX: usize = 32 << 10;
 const REQUEST_BYTES_MAX: usize = 8 << 10;
-/// The limits of a gateway and of TR-069, which have no setting.
+/// The request size limit of a gateway and of TR-069, which is not configurable.
 const FIXED_BYTES_MAX: usize = 4 << 20;
 const OMA_DM_BYTES_MAX: usize = 256 << 10;
 
@@ -34,7 +34,7 @@ pub(super) async fn request(site: &Site, edge: &Server, column: Column) -> Cell 
     rejects(site, server, column, [REQUEST_BYTES_MAX / 2, limit + 1], expected).await
 }
 
-/// ETSI M2M has no status for a value that is too large; it is a bad request.
+/// ETSI M2M has no status code for an oversized value, so it reports a bad request.
 pub(super) async fn content(site: &Site, column: Column) -> Cell {
     exempt(!column.stores(), "the client stores no value in a container")?;
     let expected: &[Reason] = if column.is_mqtt() {

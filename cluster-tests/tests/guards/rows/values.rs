@@ -40,7 +40,7 @@ const HOSTILE_MEDIA_TYPES: [&str; 6] = [
     "text/plain;x=\u{ffff}",
     "",
 ];
-/// Parts of contents that mean something in one of the formats.
+/// Content fragments that have a special meaning in one of the formats.
 const FRAGMENTS: [&[u8]; 20] = [
     b"21.5",
     b" ",
@@ -64,7 +64,7 @@ const FRAGMENTS: [&[u8]; 20] = [
     b",;\t",
 ];
 
-/// A column that takes part, with its first failure.
+/// A participating column, with its first failure.
 struct Member {
     account: Account,
     client: Client,
@@ -121,7 +121,7 @@ pub(super) async fn row(site: &Site) -> Vec<Cell> {
     members.into_iter().map(|member| member?.cell).collect()
 }
 
-/// Returns a client that may use the shared container, and that has subscribed to it if its column does that.
+/// Returns a client with access to the shared container. If its column subscribes, the client is already subscribed.
 async fn join(site: &Site, column: Column, shared: &Target) -> Result<Member, Verdict> {
     let server = site.server(column);
     create_shared(server, shared).await?;
@@ -186,7 +186,7 @@ async fn store(server: &Server, writer: &mut Member, shared: &Target, value: &Va
     if writer.account.column.way != Way::LwM2m {
         return Ok(());
     }
-    // LwM2M stores readings in a container of the device, which the other clients cannot name.
+    // LwM2M stores readings in the device's own container, which the other clients cannot address.
     let path = writer.account.container.path() + "/readings";
     let readings = server.get(&path).await.map_err(|why| Failure::new(Reason::Other, why))?;
     has_reading(&readings, &String::from_utf8_lossy(&value.bytes))

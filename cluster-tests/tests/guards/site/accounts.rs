@@ -24,10 +24,10 @@ use crate::matrix::{Cell, Verdict, exempt};
 pub(crate) struct Account {
     pub(crate) column: Column,
     pub(crate) login: Login,
-    /// The only address of its /24 network, since handshakes are limited per network.
+    /// The only address in use in its /24 network, because handshakes are limited per network.
     pub(crate) source: IpAddr,
     pub(crate) container: Target,
-    /// The id of the M2M node that has its key.
+    /// The id of the M2M node that holds the account's key.
     node: [u8; 16],
 }
 
@@ -58,7 +58,7 @@ impl Account {
         }
     }
 
-    /// Returns the login with a root key, or with the secret that is derived from it.
+    /// Returns the login that uses a root key, or the secret derived from that key.
     fn login_of_key(&self, root_key: &[u8], index: u64) -> Login {
         let name = self.name().to_owned();
         match self.column.transport {
@@ -237,11 +237,11 @@ impl Site {
     }
 }
 
-/// Exempts the columns that accept no token or key of the cluster.
+/// Exempts the columns that do not accept tokens or keys stored in the cluster.
 fn accepts_cluster_credential(column: Column) -> Cell {
     exempt(
         column.is_gateway(),
-        "a gateway has credentials only in its settings, which it reads at its start",
+        "a gateway has credentials only in its settings, which it reads at startup",
     )?;
     exempt(column.authenticates_by_address(), "the credential is a source address in the settings")?;
     let is_application_key = column.is_onem2m() && column.transport == Transport::Dtls;

@@ -36,7 +36,7 @@ impl Link {
         Link { address, is_cut, _task: task }
     }
 
-    /// Closes all connections, and new ones until [`Link::restore`].
+    /// Closes all connections, and keeps closing new ones until [`Link::restore`].
     pub(crate) fn cut(&self) {
         self.is_cut.send_replace(true);
     }

@@ -37,7 +37,7 @@ pub(crate) struct Server {
 }
 
 impl Site {
-    /// Starts another edge with further settings, as TOML with dotted keys.
+    /// Starts another edge with additional settings, as TOML with dotted keys.
     pub(crate) async fn start_edge(&self, further: &str) -> Server {
         let server = self.new_server(Role::Edge);
         let [certificate, key] = self.factory.pair("edge");
@@ -101,7 +101,7 @@ impl Site {
 }
 
 impl Server {
-    /// Returns the endpoint at which an account uses its column of this server.
+    /// Returns the endpoint through which an account reaches its column's listener on this server.
     pub(crate) fn endpoint(&self, account: &Account) -> Endpoint {
         Endpoint {
             column: account.column,
@@ -135,7 +135,7 @@ impl Server {
         self.request("GET", path, "text/plain", "", &[200]).await
     }
 
-    /// Deletes a resource as the operator, unless it is gone.
+    /// Deletes a resource as the operator, if it exists.
     pub(crate) async fn delete(&self, path: &str) -> Result<(), String> {
         self.request("DELETE", path, "text/plain", "", &[200, 204, 404]).await.map(drop)
     }
@@ -179,7 +179,7 @@ impl Server {
     }
 }
 
-/// Returns the dotted names of all settings that the program under test prints with `--print-config`.
+/// Returns the dotted names of all settings that the binary under test prints with `--print-config`.
 pub(crate) fn settings_of(role: Role) -> &'static [String] {
     static SETTINGS: [OnceLock<Vec<String>>; 2] = [OnceLock::new(), OnceLock::new()];
     SETTINGS[role as usize].get_or_init(|| {
@@ -195,11 +195,11 @@ pub(crate) fn settings_of(role: Role) -> &'static [String] {
             .args(["--print-config", "--config"])
             .arg(empty.path())
             .output()
-            .expect("the program can be run");
+            .expect("the binary can be run");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         let mut table = String::new();
         let mut settings = Vec::new();
-        // A default is commented out without a space; a comment has one.
+        // A commented-out default has no space after the `#`; a comment has one.
         for line in str::from_utf8(&output.stdout)
             .expect("the settings are UTF-8")
             .lines()
