@@ -1,4 +1,4 @@
-"""An SCL that lives as long as the tests."""
+"""Fixtures: an SCL that runs for the whole test session."""
 
 import os
 import queue
@@ -13,12 +13,12 @@ import pytest
 from banyan_client import Application
 
 PROGRAMS = Path(os.environ["PROGRAMS"])
-# Debug programs on a busy machine.
+# Long enough for debug builds on a busy machine.
 PATIENCE_S = 60
 
 
 class Program:
-    """A program, and the lines that it prints."""
+    """A child process and its output lines."""
 
     def __init__(self, *command, **options):
         self.process = subprocess.Popen(
@@ -33,13 +33,13 @@ class Program:
         self.lines.put(None)
 
     def wait_for(self, pattern):
-        """Returns what matches the pattern in the next line that does."""
+        """Waits for the next line that matches the pattern, and returns the match."""
         while True:
             try:
                 line = self.lines.get(timeout=PATIENCE_S)
             except queue.Empty:
                 line = None
-            assert line is not None, f"not printed: {pattern}\n{''.join(self.printed)}"
+            assert line is not None, f"no output line matches {pattern}\n{''.join(self.printed)}"
             self.printed.append(line)
             if found := re.search(pattern, line):
                 return found[0]
@@ -65,7 +65,7 @@ def scl_base():
 
 @pytest.fixture
 def application(scl_base):
-    """A registered application that no other test has."""
+    """A registered application that no other test uses."""
     with Application(scl_base, f"meter-{uuid4().hex[:8]}") as application:
         application.register()
         yield application

@@ -1,4 +1,4 @@
-"""Applications against an SCL."""
+"""Tests the client against a real SCL."""
 
 import queue
 import threading
@@ -17,7 +17,7 @@ def values(instances):
 
 
 def received(notifications, count):
-    """The values of the next notifications, until there are so many."""
+    """Collects values from the next notifications until there are at least `count`."""
     found = []
     while len(found) < count:
         found += values(notifications().instances)
@@ -67,7 +67,7 @@ def test_new_values_are_followed(application):
 
     follower = threading.Thread(target=follow, daemon=True)
     follower.start()
-    # It begins with what is stored after it has connected.
+    # The stream starts with the first value stored after it has connected.
     while found.empty():
         container.push(0)
         time.sleep(0.05)
@@ -77,7 +77,7 @@ def test_new_values_are_followed(application):
     assert [value for value in iter(found.get_nowait, "last") if value != 0] == [{"volts": 231}]
 
 
-def test_a_range_excludes_its_ends(application):
+def test_a_range_excludes_its_bounds(application):
     container = application.create_container("power", maxNrOfInstances=4)
     for number in range(5):
         container.push(number)
@@ -128,7 +128,7 @@ def test_a_group_gets_a_value_and_each_member_has_a_result(scl_base, application
         ]
         assert [container.latest().path for container in shared] == [result.path for result in results[:2]]
         assert shared[0].latest().value == {"valve": "open"}
-        # Whoever may store values may not read them.
+        # Permission to store values does not include permission to read them.
         with pytest.raises(BanyanError, match="STATUS_PERMISSION_DENIED"):
             sender.container(shared[0].path).latest()
         with pytest.raises(BanyanError, match=f"no member stored the value: {closed.path}: STATUS_NOT_FOUND"):
@@ -137,7 +137,7 @@ def test_a_group_gets_a_value_and_each_member_has_a_result(scl_base, application
         sender.deregister()
 
 
-def test_a_listener_gets_each_instance_and_the_end(application):
+def test_a_listener_gets_each_instance_and_the_deletion(application):
     container = application.create_container("power")
     container.push("first")
     notifications, failures = queue.Queue(), [OSError("the disk is full")]

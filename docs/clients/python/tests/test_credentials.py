@@ -1,4 +1,4 @@
-"""Credentials against an edge that demands them."""
+"""Tests credentials against an edge that requires authentication."""
 
 import socket
 import subprocess
@@ -47,7 +47,7 @@ def openssl(folder, command):
 
 @pytest.fixture(scope="module")
 def edge(tmp_path_factory):
-    """A node, an edge, and the files of a CA. Yields their folder and the edge's two ports."""
+    """A node, an edge, and the files of a CA. Yields their directory and the edge's two ports."""
     folder = tmp_path_factory.mktemp("edge")
     new_key = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
     openssl(folder, f"req -x509 {new_key} -subj /CN=ca -addext keyUsage=keyCertSign -keyout ca.key -out ca.pem")
@@ -83,14 +83,14 @@ def test_each_credential_is_accepted(edge):
 
 
 @pytest.mark.parametrize("credential", [{}, {"token": "guess"}, {"basic": ("mètre", "guess")}], ids=str)
-def test_no_or_a_wrong_credential_is_refused(edge, credential):
+def test_a_missing_or_wrong_credential_is_rejected(edge, credential):
     _, plain, _ = edge
     with Application(plain, "meter", retry_for=PATIENCE_S, **credential) as meter, pytest.raises(BanyanError) as error:
         meter.register()
     assert error.value.status in (401, 402)
 
 
-def test_an_unknown_server_is_refused_at_once(edge):
+def test_an_untrusted_server_is_rejected_immediately(edge):
     _, _, tls = edge
     with Application(tls, "meter") as meter, pytest.raises(BanyanError, match="CERTIFICATE_VERIFY_FAILED"):
         meter.register()

@@ -1,4 +1,4 @@
-"""The programs on the pages, as a reader runs them: in their order, against one SCL."""
+"""Runs the code examples from the docs as a reader would: in order, against one SCL."""
 
 import re
 import sys
@@ -14,7 +14,7 @@ PRINTED = r"^```python\n(.*?)^```(?:\n\n```text\n(.*?)^```)?"
 
 
 @pytest.mark.parametrize("page", ["clients/python/README.md", "api.md"])
-def test_programs_print_what_the_page_says(scl_base, page):
+def test_examples_print_the_documented_output(scl_base, page):
     programs = re.findall(PRINTED, (DOCS / page).read_text(), re.MULTILINE | re.DOTALL)
     assert programs
     for source, printed in programs:
@@ -23,12 +23,12 @@ def test_programs_print_what_the_page_says(scl_base, page):
             for line in printed.splitlines():
                 program.wait_for(f"^{re.escape(line)}$")
             if not printed:
-                # A notification is printed after a time, in whichever line; its value is on the page.
+                # A notification is printed after a delay, on an unpredictable line. Its value comes from the page.
                 program.wait_for("230.5" if "notification" in source else r"\S")
             if "Listener" in source:
                 program.process.stdin.write("\n")
                 program.process.stdin.flush()
-            # A program that polls a channel or follows a container runs until it is stopped.
+            # An example that polls a channel or follows a container runs until it is stopped.
             if "for notification in channel" not in source and ".follow(" not in source:
                 assert program.process.wait(30) == 0
     with Application(scl_base, "meter") as meter:

@@ -1,4 +1,4 @@
-"""Requests that fail, against a server that answers as each test wants."""
+"""Tests retries and errors against a server with scripted responses."""
 
 import json
 import threading
@@ -13,15 +13,15 @@ LATE = (408, {}, {"errorInfo": {"statusCode": "STATUS_REQUEST_TIMEOUT"}})
 TAKEN = (409, {}, {"errorInfo": {"statusCode": "STATUS_CONFLICT"}})
 GONE = (404, {}, {"errorInfo": {"statusCode": "STATUS_NOT_FOUND"}})
 CREATED = (201, {}, {"application": {}})
-# A proxy in front of the SCL, which did not get the response.
+# Errors from a proxy in front of the SCL that got no response.
 BAD_GATEWAY, NO_BACKEND, PROXY_TIMEOUT = [(status, {}, "<html></html>") for status in (502, 503, 504)]
-# The connection ends without a response.
+# The connection closes without a response.
 BROKEN = None
 
 
 @pytest.fixture
 def server():
-    """An HTTP server with the list of its next answers, and the requests it got."""
+    """An HTTP server that sends the responses queued in `answers` and records the requests."""
 
     class Handler(BaseHTTPRequestHandler):
         def answer(self):
@@ -63,13 +63,13 @@ def client(server, **options):
         [PROXY_TIMEOUT, TAKEN],
     ],
 )
-def test_a_named_resource_is_created_once_however_often_it_takes(server, answers):
+def test_a_named_resource_is_created_once_despite_retries(server, answers):
     server.answers += answers
     client(server).register()
     assert server.requests == ["POST"] * len(answers)
 
 
-def test_a_group_has_a_value_once_however_often_it_takes(server):
+def test_a_group_stores_a_value_once_despite_retries(server):
     statuses = [{"id": "/m2m/containers/a", "statusCode": code, "resourceURI": ""} for code in ("STATUS_CONFLICT", "STATUS_CREATED")]
     server.answers += [CREATED, BROKEN, (200, {}, {"membersContentResponses": {"status": statuses}})]
     results = client(server).create_group("all", ["/m2m/containers/a"]).push(1)
@@ -78,21 +78,21 @@ def test_a_group_has_a_value_once_however_often_it_takes(server):
 
 
 @pytest.mark.parametrize("answers", [[BROKEN, GONE], [LATE, GONE], [BUSY, (204, {}, None)]])
-def test_a_deletion_whose_response_was_lost_is_done(server, answers):
+def test_a_deletion_whose_response_was_lost_succeeds(server, answers):
     server.answers += answers
     client(server).deregister()
     assert server.requests == ["DELETE"] * 2
 
 
 @pytest.mark.parametrize(("answer", "status"), [(BROKEN, 0), (LATE, 408), (NO_BACKEND, 503), (BAD_GATEWAY, 502)])
-def test_what_might_be_done_twice_is_not_repeated(server, answer, status):
+def test_a_request_that_is_not_idempotent_is_not_retried(server, answer, status):
     server.answers += [answer, CREATED]
     with pytest.raises(BanyanError) as error:
         client(server).request("POST", "/m2m/applications", {"application": {}})
     assert (error.value.status, server.requests) == (status, ["POST"])
 
 
-def test_repetitions_end(server):
+def test_retries_stop_at_the_deadline(server):
     server.answers += [BUSY] * 9
     with pytest.raises(BanyanError, match="503: STATUS_SERVICE_UNAVAILABLE: no leader"):
         client(server, retry_for=1.5).register()
@@ -108,16 +108,16 @@ def test_a_poll_without_a_message_returns_none(server):
     assert client(server).create_channel().poll() is None
 
 
-def test_a_poll_outlives_a_proxy_that_waits_for_less(server):
+def test_a_poll_survives_a_proxy_with_a_shorter_timeout(server):
     ended = {"notify": {"subscriptionReference": "s", "statusCode": "STATUS_DELETED"}}
     server.answers += [CREATED, CHANNEL, PROXY_TIMEOUT, BAD_GATEWAY, (200, {}, ended)]
     assert next(iter(client(server).create_channel())).status_code == "STATUS_DELETED"
-    # A proxy's time may be longer than that for repetitions.
+    # A proxy's timeout may be longer than `retry_for`.
     server.answers += [CREATED, CHANNEL, PROXY_TIMEOUT]
     assert client(server, retry_for=0).create_channel().poll() is None
 
 
-def test_an_error_of_the_scl_or_a_redirection_is_an_error(server):
+def test_an_scl_error_or_a_redirect_raises_an_error(server):
     unreachable = {"errorInfo": {"statusCode": "STATUS_BAD_GATEWAY"}}
     server.answers += [(502, {}, unreachable), (302, {"Location": "/login"}, None), (200, {}, None)]
     for status in (502, 302):

@@ -1,4 +1,4 @@
-"""Client for applications of Banyan, an ETSI M2M service layer."""
+"""Python client for Banyan, an ETSI M2M service layer."""
 
 from banyan_client.application import Application, Container
 from banyan_client.connection import BanyanError

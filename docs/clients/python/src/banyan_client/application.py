@@ -1,4 +1,4 @@
-"""Applications and their containers. Attributes of resources have the names of the standard, such as maxNrOfInstances."""
+"""Applications and their containers. Resource attributes use the standard's names, such as maxNrOfInstances."""
 
 import re
 from collections.abc import Iterable, Iterator
@@ -15,12 +15,12 @@ from banyan_client.stream import arrivals
 
 
 class Application(Connection):
-    """An application at an SCL. A `with` statement closes its connections; the registration stays."""
+    """An application at an SCL. Leaving a `with` block closes its connections but keeps the registration."""
 
     def create(self, collection: str, kind: str, attributes: dict[str, Any]) -> bool:
-        """Creates a resource whose name is among the attributes. Returns False if it exists, and leaves it as it is."""
+        """Creates a resource named in `attributes`. If it already exists, leaves it unchanged and returns False."""
         try:
-            # The name makes a repetition harmless.
+            # A retry is safe, because the resource has a fixed name.
             self.request("POST", collection, {kind: attributes}, repeatable=True)
         except BanyanError as error:
             if error.status != 409:
@@ -29,26 +29,29 @@ class Application(Connection):
         return True
 
     def register(self, search_strings: Iterable[str] = (), **attributes: Any) -> None:
-        """Registers the application. If it is registered already, as after a restart, nothing changes."""
+        """Registers the application. Does nothing if it is already registered, for example after a restart."""
         attributes |= {"appId": self.name, "searchStrings": {"searchString": list(search_strings)}}
         self.create(f"{self.scl_base}/applications", "application", attributes)
 
     def deregister(self) -> None:
-        """Deletes the registration, with everything below it."""
+        """Deletes the registration, including all child resources."""
         self.request("DELETE", self.path)
 
     def container(self, path: str) -> "Container":
-        """Returns an existing container: one of this application by its name, any other by its path."""
+        """Returns an existing container. Pass a name for this application's containers, or a path for any other."""
         return Container(self, path if path.startswith("/") else f"{self.path}/containers/{quote(path, safe='')}")
 
     def create_container(self, name: str, search_strings: Iterable[str] = (), **attributes: Any) -> "Container":
-        """Creates a container, or returns the existing one as it is."""
+        """Creates a container, or returns the existing one unchanged."""
         attributes |= {"id": name, "searchStrings": {"searchString": list(search_strings)}}
         self.create(f"{self.path}/containers", "container", attributes)
         return self.container(name)
 
     def create_access_right(self, name: str, readers: Iterable[str] = (), writers: Iterable[str] = ()) -> str:
-        """Lets other applications read and discover, or store values. Returns the accessRightID for the resources to share."""
+        """Creates an accessRight that lets `readers` read and `writers` store values. Both may also discover.
+
+        Returns the accessRightID to set on the resources that you want to share.
+        """
         owner = {"id": "owner", "permissionFlags": {"flag": ["READ", "WRITE", "CREATE", "DELETE", "DISCOVER"]}}
         owner["permissionHolders"] = {"holderRefs": {"holderRef": [self.path]}}
         permissions = [owner]
@@ -61,7 +64,7 @@ class Application(Connection):
         return f"{self.path}/accessRights/{quote(name, safe='')}"
 
     def create_group(self, name: str, members: Iterable["Container | str"]) -> Group:
-        """Creates a group of containers, which are named as in `container`. If it exists, it has these members from now on."""
+        """Creates a group of containers, given as objects or as for `container`. Replaces an existing group's members."""
         paths = [(self.container(member) if isinstance(member, str) else member).path for member in members]
         path = f"{self.path}/groups/{quote(name, safe='')}"
         attributes = {"members": {"reference": paths}}
@@ -70,7 +73,7 @@ class Application(Connection):
         return Group(self, path)
 
     def discover(self, *search_strings: str, below: str | None = None, **criteria: Any) -> list[str]:
-        """Returns the paths of resources that have all these searchStrings, up to 1,000."""
+        """Returns the paths of up to 1,000 resources that have all of these searchStrings."""
         query = criteria | {"searchString": search_strings, "searchPrefix": below}
         paths: list[str] = self.request("GET", f"{self.scl_base}/discovery", query=query)["discovery"]["discoveryURI"]["reference"]
         return paths
@@ -82,9 +85,10 @@ class Application(Connection):
         return Channel(self, found["notificationChannel"])
 
     def subscribe(self, path: str, contact: str, name: str = "", **attributes: Any) -> str:
-        """Sends changes of a resource to the contact of a listener or channel. Returns the path of the subscription.
+        """Subscribes a listener's or channel's contact to changes of a resource. Returns the subscription's path.
 
-        The default name is that of the application. If a subscription with this name exists, it is replaced only if its contact differs.
+        `name` defaults to the application's name. An existing subscription with that name is replaced only if its
+        contact differs.
         """
         name = name or re.sub(r"[^\w.-]", "_", self.name)
         subscription = f"{path}/subscriptions/{quote(name, safe='')}"
@@ -98,37 +102,38 @@ class Application(Connection):
 
 
 class Container:
-    """A container of this application, or of another one that shares it."""
+    """A container that belongs to this application, or that another application shares with it."""
 
     def __init__(self, application: Application, path: str) -> None:
         self._application = application
         self.path = path
 
     def push(self, value: Any, content_type: str = "") -> str:
-        """Stores bytes, text, or any value that JSON can express. Returns the path of the new instance."""
+        """Stores bytes, text, or any JSON-serializable value. Returns the path of the new instance."""
         name = uuid4().hex
         attributes = {"id": name, "content": encode(value, content_type)}
         self._application.create(f"{self.path}/contentInstances", "contentInstance", attributes)
         return f"{self.path}/contentInstances/{name}"
 
     def latest(self) -> Instance:
-        """Returns the newest instance. If there is none, the BanyanError has status 404."""
+        """Returns the newest instance. Raises a BanyanError with status 404 if there is none."""
         return decode(self._application.request("GET", f"{self.path}/contentInstances/latest")["contentInstance"])
 
     def instances(self, after: datetime | None = None, before: datetime | None = None, **criteria: Any) -> list[Instance]:
-        """Returns the instances created between two points in time, the oldest first."""
+        """Returns the instances created between two points in time, oldest first."""
         query = criteria | {"createdAfter": _utc(after), "createdBefore": _utc(before)}
         found = self._application.request("GET", f"{self.path}/contentInstances", query=query)
         return [decode(instance) for instance in found["contentInstances"]["contentInstanceCollection"]["contentInstance"]]
 
     def follow(self, newest: int = 0) -> Iterator[Instance]:
-        """Yields the `newest` instances and then each new one as it arrives, until you leave the loop. A broken connection is made again,
-        and nothing is missed.
+        """Yields the last `newest` instances, then each new instance as it arrives, until you leave the loop.
+
+        Reconnects after a connection failure, without missing an instance.
         """
         return map(decode, arrivals(self._application, f"{self.path}/contentInstances", newest))
 
     def subscribe(self, contact: str, name: str = "", **attributes: Any) -> str:
-        """Sends new instances to the contact of a listener or channel, after up to 100 that exist already."""
+        """Subscribes a listener's or channel's contact to new instances. Up to 100 existing ones are sent first."""
         return self._application.subscribe(f"{self.path}/contentInstances", contact, name, **attributes)
 
 

@@ -1,4 +1,4 @@
-"""HTTP requests of an application to an SCL: credentials, repetitions and errors."""
+"""HTTP requests from an application to an SCL: authentication, retries and errors."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from requests.auth import HTTPBasicAuth
 if TYPE_CHECKING:
     from typing_extensions import Self
 
-# Pauses between attempts when the SCL does not say how long to wait.
+# Backoff between attempts, used when the SCL does not specify a delay.
 PAUSE_MIN_S, PAUSE_MAX_S = 0.2, 5.0
 log = logging.getLogger(__name__)
 
 
 class BanyanError(Exception):
-    """A request that failed. Without a response `status` is 0 and `status_code` is empty."""
+    """A failed request. If there was no response, `status` is 0 and `status_code` is empty."""
 
     def __init__(self, request: str, status: int = 0, status_code: str = "", additional_info: str = "") -> None:
         self.status, self.status_code, self.additional_info = status, status_code, additional_info
@@ -28,12 +28,12 @@ class BanyanError(Exception):
 
     @property
     def is_of_proxy(self) -> bool:
-        """True if a proxy in front of the SCL did not get its response. The SCL's own errors have a `status_code`."""
+        """True if a proxy in front of the SCL got no response from it. The SCL's own errors have a `status_code`."""
         return self.status in (502, 503, 504) and not self.status_code
 
 
 class Connection:
-    """Sends requests in the name of one application. Several threads may use it."""
+    """Sends requests on behalf of one application. Can be shared between threads."""
 
     def __init__(
         self,
@@ -47,13 +47,18 @@ class Connection:
         timeout: float = 15,
         retry_for: float = 30,
     ) -> None:
-        """`scl_base` is an address such as http://127.0.0.1:8080/m2m. An application authenticates by a bearer `token`, by `basic` (user,
-        password) or by a client `certificate` (PEM file, key file). `ca` is the file with the CA of the server's certificate, if that is
-        not a public one. `timeout` limits each attempt, and `retry_for` the repetitions after the first failure, in seconds.
+        """`scl_base` is a URL such as http://127.0.0.1:8080/m2m.
+
+        The application authenticates with a bearer `token`, with `basic` (user, password), or with a client
+        `certificate` (PEM file, key file). `ca` is the CA file for verifying the server's certificate, if its issuer is
+        not a public CA.
+
+        `timeout` limits each attempt, and `retry_for` limits the time spent retrying after the first failure. Both are
+        in seconds.
         """
         address = urlsplit(scl_base)
         if address.scheme not in ("http", "https") or not address.netloc or not address.path.strip("/"):
-            raise ValueError(f"expected the address of an sclBase, such as http://127.0.0.1:8080/m2m: {scl_base}")
+            raise ValueError(f"invalid scl_base {scl_base!r}; expected a URL such as http://127.0.0.1:8080/m2m")
         self.name = name
         self.scl_base = address.path.rstrip("/")
         self.path = f"{self.scl_base}/applications/{quote(name, safe='')}"
@@ -62,7 +67,7 @@ class Connection:
         self._timeout, self._retry_for = timeout, retry_for
         self._session = requests.Session()
         self._session.cert = certificate
-        # Always set: otherwise requests would send a password from ~/.netrc.
+        # Always set, because requests would otherwise send a password from ~/.netrc.
         self._session.auth = self._identify
 
     def _identify(self, request: requests.PreparedRequest) -> requests.PreparedRequest:
@@ -85,14 +90,15 @@ class Connection:
         timeout: float | None = None,
         stream: bool = False,
     ) -> Any:
-        """Returns the JSON document of the response, or None if it has none. For a live `stream` it returns the response itself.
+        """Sends a request and returns its JSON response, or None if there is no body. With `stream`, returns the response.
 
-        503 and 429 with Retry-After mean that nothing was done, so any request is repeated. After a broken connection, and after a 408 to
-        a write, only a `repeatable` request is: by default all but POST. A proxy's 502, 503 or 504 is a connection that broke behind it.
+        A 503 or 429 with Retry-After means that nothing was executed, so any request is retried. After a connection
+        failure, or a 408 in response to a write, only `repeatable` requests are retried: by default, all except POST.
+        A 502, 503 or 504 from a proxy counts as a connection failure.
         """
         name = f"{method} {path}"
         repeatable = method != "POST" if repeatable is None else repeatable
-        # As XML Schema writes booleans.
+        # XML Schema spells booleans in lower case.
         query = {key: str(value).lower() if isinstance(value, bool) else value for key, value in (query or {}).items()}
         until, pause, uncertain = None, PAUSE_MIN_S, False
         while True:
@@ -106,7 +112,7 @@ class Connection:
                     headers={"Accept": "text/event-stream" if stream else "application/json"},
                     stream=stream,
                     timeout=(self._timeout, timeout or self._timeout),
-                    # Given here because REQUESTS_CA_BUNDLE would override the session's.
+                    # Passed per request, because REQUESTS_CA_BUNDLE would override the session's setting.
                     verify=self._ca or True,
                     # A redirected POST would become a GET.
                     allow_redirects=False,
@@ -114,7 +120,7 @@ class Connection:
             except (requests.ConnectionError, requests.Timeout, requests.exceptions.ChunkedEncodingError) as error:
                 failure = BanyanError(name, additional_info=str(error))
                 failure.__cause__ = error
-                # A server with the wrong certificate keeps it. Other failures of TLS can come from a server that restarts.
+                # A certificate error is permanent. Other TLS errors can be caused by a server restart.
                 refused = isinstance(error, requests.exceptions.SSLError) and "CERTIFICATE" in str(error)
                 again = uncertain = repeatable and not refused
             else:
@@ -131,7 +137,7 @@ class Connection:
             until = until or time.monotonic() + self._retry_for
             if not again or time.monotonic() + wait > until:
                 raise failure
-            log.info("trying again in %.1f s: %s", wait, failure)
+            log.info("retrying in %.1f s: %s", wait, failure)
             time.sleep(wait)
 
     def close(self) -> None:
@@ -148,7 +154,7 @@ def _document(name: str, response: requests.Response) -> Any:
     try:
         return response.json() if response.content else None
     except ValueError as error:
-        raise BanyanError(name, response.status_code, additional_info="the response is not JSON") from error
+        raise BanyanError(name, response.status_code, additional_info="the response is not valid JSON") from error
 
 
 def _failure(name: str, response: requests.Response) -> BanyanError:
@@ -156,5 +162,5 @@ def _failure(name: str, response: requests.Response) -> BanyanError:
         info = response.json()["errorInfo"]
         return BanyanError(name, response.status_code, info["statusCode"], info.get("additionalInfo", ""))
     except (ValueError, KeyError, TypeError):
-        # The response of a proxy in front of the SCL.
+        # The response comes from a proxy in front of the SCL.
         return BanyanError(name, response.status_code, additional_info=response.reason or "")

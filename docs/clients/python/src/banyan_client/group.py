@@ -1,4 +1,4 @@
-"""Groups of containers, which get a value by one request."""
+"""Groups, which store a value in several containers with one request."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class Result:
-    """What became of a value at one member: `path` is the new instance, or None if the member did not store it.
+    """The outcome of a push for one member. `path` is the new instance, or None if the member did not store the value.
 
-    Then `status_code` and `additional_info` say why, as in a BanyanError.
+    On failure, `status_code` and `additional_info` give the reason, as in a BanyanError.
     """
 
     member: str
@@ -28,7 +28,7 @@ class Result:
 
 
 class Group:
-    """Containers of several applications."""
+    """A group of containers, which may belong to different applications."""
 
     def __init__(self, connection: Connection, path: str) -> None:
         self._connection = connection
@@ -37,7 +37,7 @@ class Group:
     def push(self, value: Any, content_type: str = "") -> list[Result]:
         """Stores a value in every container, and returns a result for each. Raises a BanyanError if none of them stored it."""
         request = f"{self.path}/membersContent/contentInstances"
-        # With a name of its own the instance is stored once, however often the request is repeated.
+        # A unique name makes the request idempotent: retries store the instance only once.
         name = uuid4().hex
         instance = {"id": name, "content": encode(value, content_type)}
         document = self._connection.request("POST", request, {"contentInstance": instance}, repeatable=True)
@@ -50,7 +50,7 @@ class Group:
 
 def _result(status: dict[str, Any], name: str) -> Result:
     member, code = status["id"], status["statusCode"]
-    # The name is new, so only an earlier attempt of the same request can have taken it.
+    # The name is unique, so a conflict means that an earlier attempt of this request succeeded.
     if code in ("STATUS_CREATED", "STATUS_CONFLICT"):
         return Result(member, f"{member}/contentInstances/{name}", "STATUS_CREATED")
     body = status.get("resultBody")

@@ -9,7 +9,7 @@ from typing import Any
 
 @dataclass(frozen=True)
 class Instance:
-    """A stored value: what JSON can express as such, other text as str, and anything else as bytes."""
+    """A stored value. `value` is the decoded object for JSON, a str for other text, and bytes for anything else."""
 
     path: str
     created: datetime
@@ -18,7 +18,7 @@ class Instance:
 
 
 def encode(value: Any, content_type: str) -> dict[str, str]:
-    """Returns the `content` of a contentInstance: bytes and text as they are, any other value as JSON."""
+    """Returns the `content` of a contentInstance: bytes and text unchanged, any other value as JSON."""
     if isinstance(value, (bytes, bytearray)):
         return {"contentType": content_type or "application/octet-stream", "binaryContent": b64encode(value).decode()}
     if isinstance(value, str):
@@ -27,8 +27,8 @@ def encode(value: Any, content_type: str) -> dict[str, str]:
 
 
 def decode(instance: dict[str, Any]) -> Instance:
-    """Reads a contentInstance in its JSON representation."""
-    # Python 3.10 does not read the Z.
+    """Decodes a contentInstance from its JSON representation."""
+    # Python 3.10 cannot parse the suffix Z.
     created = datetime.fromisoformat(instance["creationTime"].replace("Z", "+00:00"))
     content = instance.get("content")
     if content is None:
@@ -44,5 +44,5 @@ def decode_data(data: bytes, content_type: str) -> Any:
             return json.loads(data)
         return data.decode() if media_type.startswith("text/") else data
     except ValueError:
-        # The sender gave the wrong media type.
+        # The content does not match its declared media type.
         return data

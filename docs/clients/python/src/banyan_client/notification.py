@@ -1,4 +1,4 @@
-"""Notifications: a server that receives them, and a channel that is polled for them."""
+"""Notifications: an HTTP server that receives them, and a channel for long polling."""
 
 from __future__ import annotations
 
@@ -18,17 +18,17 @@ from banyan_client.instance import Instance, decode, decode_data
 if TYPE_CHECKING:
     from typing_extensions import Self
 
-# Longer than an edge holds a poll: 30 s by default.
+# Longer than an edge keeps a poll open, which is 30 s by default.
 POLL_TIMEOUT_S = 90
 log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True)
 class Notification:
-    """A change of a subscribed-to resource.
+    """A change to a subscribed resource.
 
-    `status_code` is STATUS_OK. Any other value, such as STATUS_DELETED, means that the subscription has ended. `document` is the
-    resource's JSON representation, and `instances` are the contentInstances in it.
+    `status_code` is normally STATUS_OK. Any other value, such as STATUS_DELETED, means that the subscription has
+    ended. `document` is the resource's JSON representation, and `instances` lists the contentInstances in it.
     """
 
     subscription: str
@@ -38,7 +38,7 @@ class Notification:
 
 
 def read_notification(message: dict[str, Any]) -> Notification:
-    # Other messages, such as the notifyCollection of a group, are passed on whole.
+    # Other messages, such as a group's notifyCollection, are passed through unchanged.
     notify = message.get("notify", {})
     document = None if notify else message
     if representation := notify.get("representation"):
@@ -49,17 +49,17 @@ def read_notification(message: dict[str, Any]) -> Notification:
 
 
 class Listener:
-    """An HTTP server in a thread. It calls `handle` for each notification, one after the other.
+    """An HTTP server on a background thread that calls `handle` for each notification, one at a time.
 
-    If `handle` raises an exception, Banyan sends the notification again later. `contact` is the address for subscriptions: set it if the
-    SCL reaches this server by another name than `host`.
+    If `handle` raises an exception, Banyan retries the notification later. `contact` is the URL to use in
+    subscriptions. Set it if the SCL reaches this server under a name other than `host`.
     """
 
     def __init__(self, handle: Callable[[Notification], object], host: str = "127.0.0.1", port: int = 0, contact: str = "") -> None:
         lock = Lock()
 
         class Handler(BaseHTTPRequestHandler):
-            # Ends connections that send nothing.
+            # Closes idle connections.
             timeout = 30
 
             def do_POST(self) -> None:
@@ -69,7 +69,7 @@ class Listener:
                         handle(read_notification(message))
                     self.send_response(204)
                 except Exception:
-                    log.exception("a notification was not handled; it will be sent again")
+                    log.exception("failed to handle a notification; Banyan will retry it")
                     self.send_response(500)
                 self.end_headers()
 
@@ -92,7 +92,7 @@ class Listener:
 
 
 class Channel:
-    """A notificationChannel, for an application that cannot accept connections. Iterating over it polls for ever."""
+    """A notificationChannel, for an application that cannot accept connections. Iterating over it polls forever."""
 
     def __init__(self, connection: Connection, attributes: dict[str, Any]) -> None:
         self._connection = connection
@@ -100,7 +100,7 @@ class Channel:
         self.contact: str = attributes["contactURI"]
 
     def poll(self) -> Notification | None:
-        """Waits for the next notification. Returns None if none arrives while the SCL, or a proxy in front of it, holds the poll."""
+        """Waits for the next notification. Returns None if the poll times out at the SCL or at a proxy."""
         try:
             return read_notification(self._connection.request("GET", self._path, timeout=POLL_TIMEOUT_S))
         except BanyanError as error:

@@ -10,14 +10,15 @@ import requests
 
 from banyan_client.connection import PAUSE_MIN_S, Connection
 
-# The SCL sends a comment after 15 s without a value. Without three of them the connection is broken.
+# The SCL sends a keep-alive comment after 15 s without a value. Three missed ones mean that the connection is broken.
 SILENCE_MAX_S = 45
 log = logging.getLogger(__name__)
 
 
 def arrivals(connection: Connection, path: str, newest: int) -> Iterator[dict[str, Any]]:
-    """Yields the `newest` members of a contentInstances collection and then each new one, without end. After a broken connection it goes
-    on after the last one.
+    """Yields the last `newest` members of a contentInstances collection, then each new member, indefinitely.
+
+    After a connection failure, the stream resumes after the last member received.
     """
     last = ""
     while True:
@@ -32,5 +33,5 @@ def arrivals(connection: Connection, path: str, newest: int) -> Iterator[dict[st
                     elif name == "data" and value.startswith('{"contentInstance"'):
                         yield json.loads(value)["contentInstance"]
         except requests.RequestException as error:
-            log.info("the stream of %s broke: %s", path, error)
+            log.info("lost the stream from %s, reconnecting: %s", path, error)
         time.sleep(PAUSE_MIN_S)
