@@ -1,7 +1,7 @@
-"""The chart on a real Kubernetes: `python -m k8s PROGRAMS [STEP...]`, in namespaces of its own for mounts and processes (`run`).
+"""Tests the chart on a real Kubernetes cluster: `python -m k8s PROGRAMS [STEP...]`, in private mount and PID namespaces (`run`).
 
-A release is installed with the production profile where Pod Security is `restricted`. Each step then does what operators do, or breaks something,
-while applications write. Without names these are the steps of `steps.EACH_TIME`.
+Installs a release with the production profile under the `restricted` Pod Security level. Each step then performs an operator task or
+injects a fault while applications write. If no steps are named, runs `steps.EACH_TIME`.
 """
 
 import ctypes
@@ -22,7 +22,7 @@ NEW_NETWORK = 0x40000000
 
 def main(programs, *names):
     if unknown := set(names) - {*steps.EACH_TIME, *steps.BY_NAME}:
-        sys.exit(f"no such step: {', '.join(unknown)}; there are {', '.join(steps.EACH_TIME + steps.BY_NAME)}")
+        sys.exit(f"unknown step: {', '.join(unknown)}; expected one of {', '.join(steps.EACH_TIME + steps.BY_NAME)}")
     chosen = [getattr(steps, name.replace("-", "_")) for name in names or steps.EACH_TIME]
     began = time.monotonic()
 
@@ -55,7 +55,7 @@ def main(programs, *names):
             cluster.until("all applications write", load.goes_on())
     lost = load.end()
     print(*load.failed()[:20], sep="\n")
-    print(f"{sum(load.written())} writes were acknowledged, {len(load.failed())} failed, {len(lost)} are lost")
+    print(f"{sum(load.written())} writes were acknowledged, {len(load.failed())} failed, {len(lost)} were lost")
     load = None
     with phase("helm uninstall"):
         cluster.uninstall()
@@ -72,7 +72,7 @@ def make_images(programs):
 
 
 def enter(host, address):
-    """From here on this process and its threads are on another host, which knows the edges by name."""
+    """Moves this process and its future threads to another host, where the edges' host name resolves."""
     hosts = RUN / "hosts"
     hosts.write_text(f"127.0.0.1 localhost\n{address} {steps.HOST}\n")
     subprocess.run(["mount", "--bind", hosts, "/etc/hosts"], check=True)

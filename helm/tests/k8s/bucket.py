@@ -1,4 +1,4 @@
-"""An object store with the part of S3 that backups need: `python3 bucket.py ADDRESS PORT`. It keeps everything in memory and believes everybody."""
+"""An in-memory object store without authentication, with the subset of S3 that backups need: `python3 bucket.py ADDRESS PORT`."""
 
 import sys
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -11,7 +11,7 @@ class Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
 
     def asked(self):
-        """The object's name, and the query with one value for each key."""
+        """Returns the object's name, and the query with one value for each key."""
         url = urlsplit(self.path)
         return url.path, {key: values[0] for key, values in parse_qs(url.query, keep_blank_values=True).items()}
 

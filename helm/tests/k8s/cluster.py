@@ -9,7 +9,7 @@ from pathlib import Path
 
 TOOLS, RUN = Path(os.environ["TOOLS"]), Path(os.environ["RUN"])
 CHART = Path(__file__).parents[2] / "banyan"
-# What is set on top of the production profile, which comes first.
+# The production profile, followed by the overrides for this test.
 VALUES = [CHART / "values-production.yaml", Path(__file__).parent / "values.yaml"]
 WITHIN_S = 180
 
@@ -20,7 +20,7 @@ class Cluster:
         self.kubectl("label", "namespace", "scl", "pod-security.kubernetes.io/enforce=restricted")
 
     def run(self, *command):
-        """The output. A command that fails says why."""
+        """Runs a command and returns its output. If it fails, raises an error that includes the output."""
         environment = os.environ | {"KUBECONFIG": str(RUN / "admin.conf"), "PATH": f"{TOOLS}/conda/bin:{os.environ['PATH']}"}
         command = ["nsenter", "--net=/run/netns/cp", "--", *command]
         ended = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
@@ -29,14 +29,14 @@ class Cluster:
         return ended.stdout
 
     def kubectl(self, *words):
-        """A namespace among the words goes before this one, as with `helm`."""
+        """Runs kubectl. A `--namespace` in the arguments overrides the default, as with `helm`."""
         return self.run("kubectl", "--namespace=scl", *words)
 
     def helm(self, *words):
         return self.run("helm", "--namespace=scl", *words)
 
     def install(self, verb="install", *options):
-        """As `helm install` or `helm upgrade`, until all pods are ready."""
+        """Runs `helm install` or `helm upgrade`, and waits until all pods are ready."""
         files = [f"--values={file}" for file in VALUES]
         self.helm(verb, "banyan", str(CHART), *files, *options)
         self.roll_out(*(option for option in options if option.startswith("--namespace=")))
@@ -46,7 +46,7 @@ class Cluster:
             self.kubectl("rollout", "status", thing, f"--timeout={WITHIN_S}s", *options)
 
     def uninstall(self):
-        """As docs/kubernetes.md says it, with everything that `helm uninstall` leaves."""
+        """Uninstalls as described in docs/kubernetes.md, including everything that `helm uninstall` leaves behind."""
         self.helm("uninstall", "banyan")
         self.kubectl("delete", "pvc,secret,pod", "--selector=app.kubernetes.io/instance=banyan", "--wait=false")
         left = self.kubectl("get", "secret,configmap,service", "--output=name")
@@ -59,7 +59,7 @@ class Cluster:
         return b64decode(self.get("secret", f"banyan-{name}")["data"][key]).decode()
 
     def address(self):
-        """Where clients outside of the cluster find the edges."""
+        """Returns the edges' external address."""
         return self.get("service", "banyan-edge")["status"]["loadBalancer"]["ingress"][0]["ip"]
 
     def machine(self, pod):
@@ -69,5 +69,5 @@ class Cluster:
         end = time.monotonic() + WITHIN_S
         while not is_so():
             if time.monotonic() > end:
-                raise TimeoutError(f"not within {WITHIN_S} s: {what}")
+                raise TimeoutError(f"timed out after {WITHIN_S} s waiting until {what}")
             time.sleep(0.2)

@@ -1,4 +1,4 @@
-"""Makes images without an engine."""
+"""Builds container images without a container engine."""
 
 import hashlib
 import io
@@ -11,10 +11,10 @@ ROOT = Path(__file__).parents[3]
 
 
 def of_program(program, tag, folder):
-    """An image as `deploy/assemble` fills it."""
+    """Builds the image for a binary, with the contents that `deploy/assemble` produces."""
     stripped = folder / program.name
     subprocess.run(["strip", "--strip-debug", "-o", stripped, program], check=True)
-    # What a release puts beside its programs. No pod reads it.
+    # Placeholders for the files that a release ships next to its binaries. No pod reads them.
     for kind in ("cdx.json", "licenses"):
         Path(f"{stripped}.{kind}").touch()
     root = folder / f"{program.name}-root"

@@ -1,4 +1,4 @@
-"""Applications outside of the cluster that write all the time, and count what fails. In the end nothing acknowledged may be lost."""
+"""Applications outside the cluster that write continuously and count failures. No acknowledged write may be lost."""
 
 import json
 import ssl
@@ -11,7 +11,7 @@ TEXT, JSON = "text/plain", "application/json"
 
 
 class Load:
-    """So many applications, each in a thread of its own."""
+    """Runs `number` applications, each on its own thread."""
 
     def __init__(self, number, host, roots, token):
         self.is_done = threading.Event()
@@ -23,20 +23,20 @@ class Load:
             thread.start()
 
     def written(self):
-        """How many writes of each application were acknowledged."""
+        """Returns the number of acknowledged writes for each application."""
         return [len(writer.written) for writer in self.writers]
 
     def goes_on(self):
-        """Returns what tells whether each application has written since."""
+        """Returns a predicate that is true once every application has written since this call."""
         before = self.written()
         return lambda: all(now > then for now, then in zip(self.written(), before))
 
     def failed(self):
-        """What failed, in no order."""
+        """Returns the failures, in no particular order."""
         return [failure for writer in self.writers for failure in writer.failed]
 
     def end(self):
-        """Returns what was acknowledged and is not there."""
+        """Stops the writers, and returns the writes that were acknowledged but are not stored."""
         self.is_done.set()
         for thread in self.threads:
             thread.join()
@@ -63,7 +63,7 @@ class Writer:
                 self.ask("POST", self.instances, TEXT, str(number))
                 self.written.append(number)
             except (OSError, HTTPException) as error:
-                # Never written again under the same number: it may be there.
+                # The write is not retried with the same number, because it may have been stored.
                 self.failed.append(f"{time.strftime('%T')} {self.name}: {error!r}")
                 self.connection.close()
 

@@ -1,4 +1,5 @@
-# What every cluster has, or gets before a chart: a default StorageClass, the kinds of cert-manager and the Prometheus operator.
+# Prerequisites that a cluster has before the chart is installed: a default StorageClass, and the CRDs of cert-manager
+# and the Prometheus operator.
 apiVersion: storage.k8s.io/v1
 kind: StorageClass
 metadata: {name: folders, annotations: {storageclass.kubernetes.io/is-default-class: "true"}}
@@ -50,14 +51,14 @@ spec:
   names: {kind: PrometheusRule, plural: prometheusrules, singular: prometheusrule}
   versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}}]
 ---
-# `kubeadm init` does this in one of the phases that are left out.
+# `kubeadm init` creates this in one of the phases that are skipped.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata: {name: exec-and-logs}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: system:kubelet-api-admin}
 subjects: [{apiGroup: rbac.authorization.k8s.io, kind: User, name: kube-apiserver-kubelet-client}]
 ---
-# Metrics of pods come from `addons/metrics.py`.
+# Pod metrics come from `addons/metrics.py`.
 apiVersion: apiregistration.k8s.io/v1
 kind: APIService
 metadata: {name: v1beta1.metrics.k8s.io}

@@ -1,4 +1,4 @@
-"""What operators do, and what breaks. The first line of each says it in the report. Each ends when all pods are ready again."""
+"""Operator tasks and faults. A step's first docstring line is its title in the report. Each step returns when all pods are ready again."""
 
 import contextlib
 import socket
@@ -14,12 +14,12 @@ VERSION = next(line.split()[1] for line in Path(CHART / "Chart.yaml").read_text(
 
 
 def upgrade(cluster):
-    """all pods are replaced for another setting"""
+    """a configuration change replaces all pods"""
     cluster.install("upgrade", "--set=log.filter=info\\,banyan=debug")
 
 
 def cut_off(cluster):
-    """a node's machine is cut off for 20 s"""
+    """a node's machine is disconnected for 20 s"""
     machine = cluster.machine("banyan-node-1")
     link = ["ip", "-n", "net", "link", "set", machine]
     subprocess.run([*link, "down"], check=True)
@@ -30,20 +30,20 @@ def cut_off(cluster):
 
 
 def refusal(cluster):
-    """an upgrade is refused while a member is silent"""
+    """an upgrade is rejected while a member is unresponsive"""
     machine = cluster.machine("banyan-node-1")
     link = ["ip", "-n", "net", "link", "set", machine]
     subprocess.run([*link, "down"], check=True)
-    # Until Kubernetes knows it, the job could be given to that machine.
+    # Until Kubernetes detects the failure, it could schedule the job on that machine.
     cluster.kubectl("wait", "--for=condition=Ready=Unknown", f"node/{machine}", "--timeout=90s")
     began = time.monotonic()
     try:
         cluster.install("upgrade", "--set=log.filter=warn")
     except RuntimeError as refused:
         assert "unresponsive members: banyan-node-1." in str(refused), refused
-        print(f"         refused after {time.monotonic() - began:.0f} s")
+        print(f"         rejected after {time.monotonic() - began:.0f} s")
     else:
-        raise AssertionError("the upgrade was not refused")
+        raise AssertionError("the upgrade was not rejected")
     finally:
         subprocess.run([*link, "up"], check=True)
     cluster.kubectl("wait", "--for=condition=Ready", f"node/{machine}", "--timeout=60s")
@@ -51,7 +51,7 @@ def refusal(cluster):
 
 
 def drain(cluster):
-    """a machine is drained, and comes back"""
+    """a machine is drained and uncordoned"""
     machine = cluster.machine("banyan-node-2")
     cluster.kubectl("drain", machine, "--ignore-daemonsets", "--delete-emptydir-data", "--timeout=120s")
     cluster.kubectl("uncordon", machine)
@@ -87,7 +87,7 @@ def certificates(cluster):
     for name in ("node-tls", "edge-tls", "https"):
         cluster.kubectl("annotate", "secret", f"banyan-{name}", "renewed-")
     cluster.until("there are new certificates", lambda: cluster.secret("node-tls", "tls.crt") != before)
-    # Kubelets bring Secrets to pods within a minute or so.
+    # Kubelets propagate Secrets to pods within about a minute.
     time.sleep(90)
     cluster.helm("test", "banyan", "--logs")
     assert started() == pods, "pods were replaced"
@@ -131,7 +131,7 @@ def restore(cluster):
 
 
 def zones(cluster):
-    """nodes in zones are upgraded zone by zone, and become fewer"""
+    """nodes are upgraded zone by zone, then scaled down"""
     elsewhere = "--namespace=zones"
     options = ["--set=node.zones={zone-1,zone-2,zone-3},node.spread.machines=soft,edge.service.type=ClusterIP", elsewhere]
 
@@ -154,7 +154,7 @@ def zones(cluster):
 
 
 def coap(cluster):
-    """a device comes by DTLS through the Service for UDP, also after its edges were replaced, and never finds its port closed"""
+    """a device connects over DTLS through the UDP Service, also after the edges are replaced, and never finds the port closed"""
     key = "edge.config.coap.keys[0]"
     cluster.install("upgrade", f"--set=edge.coap.enabled=true,{key}.identity=meter,{key}.key=sesame,{key}.entity=/m2m/applications/meter")
 
@@ -166,7 +166,7 @@ def coap(cluster):
         return subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False).stdout
 
     cluster.until("the Service has an address", address)
-    cluster.until("a second registration is refused", lambda: "STATUS_CONFLICT" in ask("", "-m", "post", "-e", '{"application": {"appId": "meter"}}'))
+    cluster.until("a second registration is rejected", lambda: "STATUS_CONFLICT" in ask("", "-m", "post", "-e", '{"application": {"appId": "meter"}}'))
     old_edges = cluster.kubectl("get", "pod", "--selector=app.kubernetes.io/component=edge", "--output=name").split()
 
     def replace_edges():
@@ -175,7 +175,7 @@ def coap(cluster):
         cluster.kubectl("wait", "--for=delete", *old_edges, "--timeout=120s")
 
     with socket.socket(type=socket.SOCK_DGRAM) as udp, ThreadPoolExecutor() as pool:
-        # A connected socket raises ConnectionRefusedError after a closed port.
+        # A connected socket raises ConnectionRefusedError if a datagram hits a closed port.
         udp.connect((address(), 5684))
         udp.settimeout(0.05)
         replacement = pool.submit(replace_edges)

@@ -1,4 +1,5 @@
-# On top of the production profile: three small machines, and periods of some seconds where the chart has more, so that CI need not wait for them.
+# Overrides for the production profile: three small machines, and periods of a few seconds instead of the chart's longer
+# ones, so that CI does not have to wait.
 scl: {hosts: [nscl.example.com]}
 node:
   replicas: 3
@@ -13,7 +14,7 @@ edge:
   autoscaling: {minReplicas: 2, maxReplicas: 3}
   resources: {requests: {cpu: 200m, memory: 64Mi}, limits: {memory: 512Mi}}
   readinessProbe: {periodSeconds: 1}
-  # The load balancer of addons/balancers.py asks each second.
+  # The load balancer in addons/balancers.py runs its health check every second.
   minReadySeconds: 4
   preStopSeconds: 8
 jobs: {resources: {requests: {cpu: 10m, memory: 32Mi}}}

@@ -1,4 +1,4 @@
-"""What clouds and add-ons do elsewhere, as small as it can be: a module for each. `python -m k8s.addons`, on the host of the control plane."""
+"""Minimal stand-ins for cloud services and add-ons, one per module. Run `python -m k8s.addons` on the control plane host."""
 
 import threading
 import time
@@ -16,14 +16,14 @@ def repeat(seconds, *tasks):
         for task in tasks:
             try:
                 task()
-            # Whatever it was, the next time may be better: machines are cut off here. The log has it.
+            # Log any error and retry in the next round: the tests disconnect machines on purpose.
             except Exception:  # noqa: BLE001
                 traceback.print_exc()
         time.sleep(seconds)
 
 
 serve_metrics()
-# A machine that does not answer holds up only who asks it.
+# Separate threads, so that an unresponsive machine blocks only the task that queries it.
 threading.Thread(target=repeat, args=(1, balancers), daemon=True).start()
 threading.Thread(target=repeat, args=(5, metrics), daemon=True).start()
 repeat(1, volumes, policies, certificates)

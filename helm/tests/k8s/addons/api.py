@@ -1,4 +1,4 @@
-"""The API server, by way of `kubectl proxy`, and the hosts of the cluster."""
+"""Access to the API server, through `kubectl proxy`, and to the cluster's hosts."""
 
 import json
 import os

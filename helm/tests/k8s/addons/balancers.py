@@ -1,6 +1,7 @@
-"""An address outside of the cluster for each Service of type LoadBalancer.
+"""Assigns an external address to each Service of type LoadBalancer.
 
-Machines are asked each second whether they have pods of it; two failures take them out, two good answers back in. Connections stay where they are.
+A health check asks each machine every second whether it has pods of the Service. Two failures remove the machine, and two successes add
+it back. Established connections are not moved.
 """
 
 from concurrent.futures import ThreadPoolExecutor
@@ -8,14 +9,14 @@ from http.client import HTTPConnection
 
 from .api import CORE, all_of, machines, on, patch
 
-# The table that is in force.
+# The nftables table that is currently applied.
 applied = []
-# By address and machine: whether it gets connections, and how many checks in a row said the opposite.
+# Per address and machine: whether the machine gets connections, and how many consecutive checks have contradicted that.
 states = {}
 
 
 def has_pods(machine, port):
-    """Only a Service with `externalTrafficPolicy: Local` has a port that tells."""
+    """Only a Service with `externalTrafficPolicy: Local` has a health check port."""
     if not port:
         return True
     connection = HTTPConnection(f"10.200.0.{10 + int(machine[1:])}", port, timeout=3)

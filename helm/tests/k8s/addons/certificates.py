@@ -1,4 +1,4 @@
-"""Secrets for cert-manager's Certificates, made again when the Secret or its annotation `renewed` is taken away."""
+"""Issues Secrets for cert-manager Certificates, and reissues one when the Secret or its `renewed` annotation is removed."""
 
 import re
 import subprocess

@@ -1,4 +1,4 @@
-"""What pods use, for autoscaling and `kubectl top pods`."""
+"""Serves the resource usage of pods, for autoscaling and `kubectl top pods`."""
 
 import json
 import re
@@ -20,7 +20,7 @@ samples, used = {}, {}
 
 
 def metrics():
-    """Kubelets count seconds of CPU; asked are cores, over the last quarter of a minute or more."""
+    """Converts the kubelets' CPU seconds to cores, averaged over at least the last 15 seconds."""
     for machine in machines():
         connection = HTTPConnection("127.0.0.1", 8001, timeout=5)
         connection.request("GET", f"{CORE}/nodes/{machine}/proxy/metrics/resource")

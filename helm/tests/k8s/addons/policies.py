@@ -1,9 +1,9 @@
-"""Network policies, as one table of nftables on each machine. A new pod is known up to a second late, as with real plugins."""
+"""Enforces network policies with one nftables table per machine. As with real plugins, rules for a new pod can lag by a second."""
 
 from .api import CORE, all_of, machines, on
 
 POLICIES = "/apis/networking.k8s.io/v1/networkpolicies"
-# The table that each machine has.
+# The table that is currently applied on each machine.
 applied = {}
 
 
@@ -17,7 +17,7 @@ def selects(selector, labels):
 
 
 def peers(peer, namespace, pods, namespaces):
-    """Addresses that a `from` or `to` of a policy means."""
+    """Returns the addresses that a policy's `from` or `to` entry selects, and the exceptions."""
     if block := peer.get("ipBlock"):
         return f"{{ {block['cidr']} }}", block.get("except", [])
     meant = {namespace} if "namespaceSelector" not in peer else {
@@ -54,7 +54,7 @@ def policies():
                 allowed = [line for policy in own for line in rules(policy, direction, pods, namespaces)]
                 chains.append(f"chain {name} {{\n" + "\n".join([*allowed, "counter drop"]) + "\n}")
                 jumps.append(f"ip {side} {ip} jump {name}")
-    # Kubelets, which are on the machine itself, do not pass here.
+    # Kubelet traffic originates on the machine itself, so it bypasses this hook.
     hook = "type filter hook forward priority 10; policy accept; ct state established,related accept"
     table = "\n".join(["table ip policies", "delete table ip policies", "table ip policies {", *chains, f"chain forward {{\n{hook}", *jumps, "}", "}"])
     for machine in machines():

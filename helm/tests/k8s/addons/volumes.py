@@ -1,4 +1,4 @@
-"""Each claim gets a folder that every machine can mount, as disks of a network are. Folders grow, and go with their claim."""
+"""Gives each claim a directory that every machine can mount, like a network disk. Volumes can grow and are deleted with their claim."""
 
 import shutil
 
