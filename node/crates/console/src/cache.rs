@@ -1,4 +1,4 @@
-//! The latest answer to a question, for all who ask it at the same time or soon after.
+//! Caches the latest result of a query, and shares it among concurrent and subsequent callers.
 
 use futures_util::{
     FutureExt,
@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
 use tokio::time::Instant;
 
-/// An answer that is on its way, or is there with the time until which it is used. `None`: the question has panicked.
+/// A pending result, or a completed one with its expiry time. `None` means that the query panicked.
 type Entry<T> = Shared<BoxFuture<'static, Option<(Arc<T>, Instant)>>>;
 
 pub(crate) struct Cache<T>(Mutex<Option<Entry<T>>>);
@@ -20,12 +20,13 @@ impl<T> Default for Cache<T> {
 }
 
 impl<T: Send + Sync + 'static> Cache<T> {
-    /// Returns the answer that is fresh or on its way. Otherwise `ask` gets the outdated one, and returns a new one with its lifetime.
+    /// Returns the fresh or pending result. Otherwise calls `ask` with the stale result to obtain a new one and its
+    /// lifetime.
     pub(crate) async fn get_or_ask<F>(&self, ask: impl FnOnce(Option<Arc<T>>) -> F) -> Arc<T>
     where
         F: Future<Output = (T, Duration)> + Send + 'static,
     {
-        self.entry(ask).await.expect("the question does not panic").0
+        self.entry(ask).await.expect("the query does not panic").0
     }
 
     fn entry<F>(&self, ask: impl FnOnce(Option<Arc<T>>) -> F) -> Entry<T>
@@ -47,7 +48,8 @@ impl<T: Send + Sync + 'static> Cache<T> {
             .map(|result| result.ok().map(|(answer, lifetime)| (Arc::new(answer), Instant::now() + lifetime)))
             .boxed()
             .shared();
-        // A question goes on when its browser leaves: half of an old answer must not wait for the next one.
+        // Keep the query running if its browser disconnects. Otherwise the next caller would resume it and get partly
+        // stale data.
         tokio::spawn(entry.clone());
         latest.insert(entry).clone()
     }
@@ -61,7 +63,7 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     #[tokio::test(start_paused = true)]
-    async fn a_question_is_asked_once_while_its_answer_is_fresh() {
+    async fn a_query_runs_once_while_its_result_is_fresh() {
         let cache = Cache::<u32>::default();
         let count = || {
             cache.get_or_ask(|before| async move {
@@ -75,11 +77,11 @@ mod tests {
         sleep(2 * SECOND).await;
         timeout(SECOND / 2, count()).await.unwrap_err();
         sleep(60 * SECOND).await;
-        assert_eq!(*count().await, 3, "the second answer came without anybody who waited for it");
+        assert_eq!(*count().await, 3, "the second query completed without a caller");
     }
 
     #[tokio::test]
-    async fn a_question_is_asked_again_after_a_panic() {
+    async fn a_query_runs_again_after_a_panic() {
         let cache = Cache::<u32>::default();
         let first = cache.get_or_ask(|_| async { panic!("a defect") });
         AssertUnwindSafe(first).catch_unwind().await.unwrap_err();

@@ -9,16 +9,16 @@ use std::{io, path::PathBuf};
 #[derive(Clone, Debug, Default, Deserialize, Serialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct Config {
-    /// TOML file with `[[people]]` who may sign in. Default: none, and there is no console.
+    /// TOML file that lists the console's users as `[[people]]`. Default: none, which disables the console.
     pub people: Option<PathBuf>,
-    /// Makes the console read-only for everybody. Default false.
+    /// Makes the console read-only for all users. Default false.
     pub read_only: bool,
-    /// Accepts connections that come neither from the loopback nor by TLS: passwords then cross the network
-    /// unencrypted. Default false.
+    /// Also accepts non-loopback connections without TLS, which sends passwords over the network unencrypted. Default
+    /// false.
     pub plaintext: bool,
 }
 
-/// Fault in the settings of the console.
+/// An error in the console's settings.
 #[derive(Debug, thiserror::Error)]
 #[allow(missing_docs)]
 pub enum ConfigError {
@@ -28,15 +28,15 @@ pub enum ConfigError {
         #[source]
         source: io::Error,
     },
-    /// The parser's message quotes the line, and with it a password.
-    #[error("{}, line {line}: not [[people]] with name, password and read_only", file.display())]
+    /// Omits the parser's message, which quotes the line and could reveal a password.
+    #[error("{}, line {line}: expected [[people]] with name, password and read_only", file.display())]
     Parse { file: PathBuf, line: usize },
     #[error("{}: {why}", file.display())]
     Person { file: PathBuf, why: String },
 }
 
 impl Config {
-    /// Returns the people who may sign in; `None` if there is no console.
+    /// Loads the users who may sign in. Returns `None` if the console is disabled.
     ///
     /// # Errors
     /// [`ConfigError`].

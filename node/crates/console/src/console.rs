@@ -1,4 +1,4 @@
-//! Answers requests below `/console/`.
+//! Handles requests under `/console/`.
 
 use crate::{
     Config, Door, People, Recorder, SclAccess, door, files,
@@ -29,14 +29,14 @@ use zeroize::Zeroizing;
 
 /// Path of the console.
 const PREFIX: &str = "/console";
-/// Limit for the body of a sign-in: a name and a password.
+/// Maximum size of a sign-in body, which holds a name and a password.
 const SIGN_IN_BYTES_MAX: usize = 4 << 10;
 const SIGN_IN_WITHIN: Duration = Duration::from_secs(10);
-/// Time limit for writing an event to the audit log.
+/// Timeout for writing an event to the audit log.
 const AUDIT_WITHIN: Duration = Duration::from_secs(5);
-/// Limit for the description of a request in the audit log, in octets.
+/// Maximum size of a request's description in the audit log, in bytes.
 const DETAIL_MAX: usize = 4 << 10;
-/// Limit for numbers of recorded requests: browsers represent integers exactly up to here.
+/// Maximum sequence number of a recorded request. JavaScript represents integers exactly up to this value.
 const NUMBER_MAX: u64 = 1 << 53;
 
 /// True if a path belongs to the console.
@@ -63,7 +63,7 @@ struct SignIn {
 }
 
 impl<D: Door> Console<D> {
-    /// Creates a console for the people who may sign in. The edge passes requests to `recorder`.
+    /// Creates a console for the given users. The edge passes its requests to `recorder`.
     pub fn new(
         config: &Config,
         people: People,
@@ -83,10 +83,10 @@ impl<D: Door> Console<D> {
         }
     }
 
-    /// Answers a request at the admin port.
+    /// Handles a request on the admin port.
     pub async fn call(&self, request: Request<Incoming>, peer: &Peer) -> Response {
         if !(self.plaintext || peer.secure || peer.address.ip().to_canonical().is_loopback()) {
-            let why = "The console is for the loopback: make a tunnel to it, or see console.plaintext in \
+            let why = "The console accepts only loopback connections. Use an SSH tunnel, or see console.plaintext in \
                 docs/configuration.md.\n";
             return reply::with(StatusCode::FORBIDDEN, "text/plain; charset=utf-8", why);
         }
@@ -103,7 +103,7 @@ impl<D: Door> Console<D> {
         }
         // Neither links nor pages of other origins can send this header.
         if !request.headers().contains_key(CONSOLE) {
-            return refusal(StatusCode::FORBIDDEN, "X-Console: missing, only the console's own page may ask");
+            return refusal(StatusCode::FORBIDDEN, "X-Console: missing; only the console's page may use this API");
         }
         if (route, request.method()) == (("api", "session"), &Method::POST) {
             return self.sign_in(request, peer).await;
@@ -123,7 +123,7 @@ impl<D: Door> Console<D> {
                 response
             }
             _ if request.method() != Method::GET => {
-                let mut response = refusal(StatusCode::METHOD_NOT_ALLOWED, "only GET");
+                let mut response = refusal(StatusCode::METHOD_NOT_ALLOWED, "only GET is allowed");
                 response.headers_mut().insert(header::ALLOW, HeaderValue::from_static("GET"));
                 response
             }
@@ -138,30 +138,30 @@ impl<D: Door> Console<D> {
         let read = timeout(SIGN_IN_WITHIN, Limited::new(body, SIGN_IN_BYTES_MAX).collect()).await;
         let read = read.ok().and_then(Result::ok).map(|body| Zeroizing::new(body.to_bytes().to_vec()));
         let Some(SignIn { name, password }) = read.and_then(|read| serde_json::from_slice(&read).ok()) else {
-            return refusal(StatusCode::BAD_REQUEST, "not a name and a password");
+            return refusal(StatusCode::BAD_REQUEST, "expected a JSON body with name and password");
         };
         if let Err(wait) = self.throttle.count_attempt(source) {
             let seconds = wait.as_secs() + 1;
-            let why = format!("too many wrong passwords: try again in {seconds} s");
+            let why = format!("too many wrong passwords; try again in {seconds} s");
             let mut response = refusal(StatusCode::TOO_MANY_REQUESTS, why);
             response.headers_mut().insert(header::RETRY_AFTER, seconds.into());
             return response;
         }
         let Some(person) = self.people.find(&name, &password) else {
-            tracing::warn!(?name, %source, "a sign-in to the console was refused");
-            return refusal(StatusCode::FORBIDDEN, "name or password is wrong");
+            tracing::warn!(?name, %source, "console sign-in rejected");
+            return refusal(StatusCode::FORBIDDEN, "incorrect name or password");
         };
         self.throttle.take_back(source);
         let Some(number) = self.sessions.begin(Arc::clone(&person)) else {
-            return refusal(StatusCode::SERVICE_UNAVAILABLE, "the machine gives no random numbers");
+            return refusal(StatusCode::SERVICE_UNAVAILABLE, "failed to generate a random session ID");
         };
-        tracing::info!(?name, %source, "signed in to the console");
+        tracing::info!(?name, %source, "user signed in to the console");
         let mut response = self.session(&person);
         set_cookie(&mut response, &head.headers, &number, LIFETIME, peer);
         response
     }
 
-    /// Returns the signed-in person, and the names of the SCL.
+    /// Returns the signed-in user and the SCL's names.
     fn session(&self, person: &Person) -> Response {
         let scl = self.door.reached().map(|SclAccess { scl, uri, open }| {
             serde_json::json!({
@@ -192,7 +192,7 @@ impl<D: Door> Console<D> {
             "edges" => self.questions.edges().await,
             "stored" => self.questions.stored().await,
             "subscriptions" => match query.get("below").map(|below| scl.local_path(below)) {
-                Some(None) => refusal(StatusCode::BAD_REQUEST, format!("below: not below {}", scl.base)),
+                Some(None) => refusal(StatusCode::BAD_REQUEST, format!("below: expected a path under {}", scl.base)),
                 below => self.questions.subscriptions(scl, below.flatten()).await,
             },
             "explain" => self.questions.explain(scl, &text("from"), &text("method"), &text("target")).await,
@@ -212,31 +212,31 @@ impl<D: Door> Console<D> {
                     &self.recorder.read(&filter, text("after").parse().unwrap_or(0).min(NUMBER_MAX)),
                 )
             }
-            _ => refusal(StatusCode::NOT_FOUND, "no such question"),
+            _ => refusal(StatusCode::NOT_FOUND, "no such API endpoint"),
         }
     }
 
-    /// Passes a request to the SCL. A request that may change something is written to the audit log first; if that
-    /// fails, it is not sent.
+    /// Forwards a request to the SCL. A request that may change state is first written to the audit log, and is not
+    /// sent if that fails.
     async fn forward(&self, request: Request<Incoming>, person: &Person, peer: &Peer) -> Response {
         let Some(SclAccess { scl, .. }) = self.door.reached() else { return not_found_yet() };
         let below = request.uri().path_and_query().map(PathAndQuery::as_str).unwrap_or_default();
         let below = below.strip_prefix(PREFIX).and_then(|below| below.strip_prefix("/scl"));
         let Some(path) = below.and_then(|below| PathAndQuery::try_from(below).ok()) else {
-            return refusal(StatusCode::BAD_REQUEST, "no address");
+            return refusal(StatusCode::BAD_REQUEST, "invalid request path");
         };
         if !door::changes(request.method(), &path) {
             return door::forward(&self.door, scl, request, path, peer).await;
         }
         if person.read_only {
-            return refusal(StatusCode::FORBIDDEN, format!("{} may only read here", person.name));
+            return refusal(StatusCode::FORBIDDEN, format!("{} has read-only access", person.name));
         }
         let from =
             request.headers().get(header::FROM).and_then(|from| from.to_str().ok()).unwrap_or("nobody");
         let summary = format!("{} {path} in the name of {from}", request.method());
         let detail = summary.escape_default().to_string();
         if detail.len() > DETAIL_MAX {
-            return refusal(StatusCode::URI_TOO_LONG, "not done, for it is too long for the audit log");
+            return refusal(StatusCode::URI_TOO_LONG, "request not executed: too long for the audit log");
         }
         let event = AuditEvent {
             what: "console".to_owned(),
@@ -246,7 +246,7 @@ impl<D: Door> Console<D> {
         };
         let start_event = AuditEvent { result: "requested".to_owned(), ..event.clone() };
         if let Err(error) = self.client.audit(start_event, Instant::now() + AUDIT_WITHIN).await {
-            let why = format!("not done, for it cannot be written into the audit log: {error}");
+            let why = format!("request not executed: failed to write to the audit log: {error}");
             return refusal(StatusCode::SERVICE_UNAVAILABLE, why);
         }
         let response = door::forward(&self.door, scl, request, path, peer).await;
@@ -255,14 +255,14 @@ impl<D: Door> Console<D> {
         let detail = format!("{status}: {}", event.detail);
         let end_event = AuditEvent { result: result.to_owned(), detail, ..event };
         if let Err(error) = self.client.audit(end_event, Instant::now() + AUDIT_WITHIN).await {
-            tracing::warn!(%error, "what came of a request of the console is not in the audit log");
+            tracing::warn!(%error, "failed to write the result of a console request to the audit log");
         }
         response
     }
 }
 
 fn not_found_yet() -> Response {
-    refusal(StatusCode::SERVICE_UNAVAILABLE, "the cluster is not found yet")
+    refusal(StatusCode::SERVICE_UNAVAILABLE, "the edge is not connected to the cluster yet")
 }
 
 /// Returns the source of a sign-in for the throttle: an IPv4 address or an IPv6 /64, since an attacker may control a
@@ -275,8 +275,8 @@ fn source_of(address: IpAddr) -> IpAddr {
     }
 }
 
-/// Returns the cookie's name, with the port: cookies do not distinguish ports, and consoles on several ports of one
-/// host (for example by tunnels) must not sign each other out.
+/// Returns the cookie's name, which includes the port. Cookies ignore ports, and consoles on different ports of one
+/// host (for example through tunnels) must not sign each other out.
 fn cookie_name(headers: &HeaderMap) -> String {
     let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
     let port = host.rsplit_once(':').map_or("", |(_, port)| port);

@@ -1,4 +1,4 @@
-//! Sends requests of the console to the SCL, in the name of the entity in `From`.
+//! Sends console requests to the SCL on behalf of the entity in `From`.
 
 use crate::reply;
 use banyan_http::Response;
@@ -8,12 +8,12 @@ use http::{HeaderMap, HeaderValue, Method, Request, header, uri::PathAndQuery};
 use hyper::body::Incoming;
 use std::sync::Arc;
 
-/// Sends requests to the SCL and accepts the entity in `From` without proof; implemented by the edge.
+/// Sends requests to the SCL and trusts the entity in `From` without authentication. The edge implements this trait.
 pub trait Door: Send + Sync + 'static {
-    /// Returns the SCL behind the door; `None` if the cluster is not found yet.
+    /// Returns the SCL, or `None` if the edge is not connected to the cluster yet.
     fn reached(&self) -> Option<SclAccess<'_>>;
 
-    /// Answers a request like any other, but accepts the entity in `From` without proof.
+    /// Handles a request like any other, but trusts the entity in `From` without authentication.
     fn call(&self, request: Request<Incoming>, peer: &Peer) -> impl Future<Output = Response> + Send;
 }
 
@@ -27,12 +27,12 @@ impl<D: Door> Door for Arc<D> {
     }
 }
 
-/// The SCL behind the door.
+/// The SCL that the console accesses.
 #[derive(Clone, Copy, Debug)]
 pub struct SclAccess<'a> {
     /// Names of the SCL.
     pub scl: &'a Scl,
-    /// Scheme and authority at which others reach it.
+    /// Scheme and authority at which clients reach the SCL.
     pub uri: &'a str,
     /// True if the edge is in open mode.
     pub open: bool,
@@ -41,8 +41,8 @@ pub struct SclAccess<'a> {
 /// Prevents scripts in stored content from running when it is opened.
 const POLICY: &str = "default-src 'none'; sandbox; frame-ancestors 'none'";
 
-/// True if a request may change something. This includes polls, which take a message that another client is waiting
-/// for, and a `targetID` in the query, which is a different address.
+/// True if a request may change state. That includes a poll, which consumes a message that another client is waiting
+/// for, and a query with `targetID`, which overrides the address.
 pub(crate) fn changes(method: &Method, address: &PathAndQuery) -> bool {
     let polls = || Path::parse(address.path()).is_none_or(|path| channel::polled_at(&path).is_some());
     method != Method::GET || address.query().is_some_and(|query| query.contains("targetID=")) || polls()
@@ -58,7 +58,7 @@ pub(crate) async fn forward<D: Door>(
 ) -> Response {
     *request.uri_mut() = path.into();
     if request.method() == Method::GET {
-        // Other headers could make the SCL store the request and carry it out later, which is more than reading.
+        // Other headers could make the SCL store the request and execute it later, which is no longer a pure read.
         let headers =
             [header::FROM, header::ACCEPT].map(|name| (name.clone(), request.headers().get(&name).cloned()));
         let headers = headers.into_iter().filter_map(|(name, value)| Some((name, value?)));
@@ -66,7 +66,7 @@ pub(crate) async fn forward<D: Door>(
     }
     // Without `From` this header would determine the requestingEntity, which the audit log would not show.
     request.headers_mut().remove(header::AUTHORIZATION);
-    // The browser's Host is that of the console, which may not stand for the SCL.
+    // The browser's Host header names the console, which may not be one of the SCL's authorities.
     let host = scl.authorities.first().and_then(|own| HeaderValue::from_str(own).ok());
     request.headers_mut().insert(header::HOST, host.unwrap_or(HeaderValue::from_static("localhost")));
     let mut response = door.call(request, peer).await;
@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn to_read_changes_nothing_but_a_channel() {
+    fn a_get_counts_as_a_change_only_if_it_may_poll_a_channel() {
         for (method, address, expected) in [
             (Method::GET, "/m2m", false),
             (Method::GET, "/m2m/applications/?metaDataOnly=true", false),

@@ -1,8 +1,7 @@
 //! The page: three files, built from `page/src` by `build-page`.
 //!
-//! Their names never change, so browsers request each one again with its tag and get a 304 if it is unchanged. After an
-//! upgrade the edge serves matching files at once, and no file has a name that an edge of another release does not
-//! know.
+//! The file names never change, so browsers revalidate each file with its ETag and get a 304 if it is unchanged. After
+//! an upgrade the edge immediately serves a consistent set, and edges of all releases know the same names.
 
 use crate::reply;
 use aws_lc_rs::digest::{SHA256, digest};
@@ -38,7 +37,7 @@ const FILES: &[File] = &[
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src data:; connect-src 'self'; \
     base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'";
 
-/// Returns the file of this name, if there is one.
+/// Returns the file with this name, if it exists.
 pub(crate) fn file(name: &str, headers: &HeaderMap) -> Option<Response> {
     let File { content_type, octets, .. } = FILES.iter().find(|file| file.name == name)?;
     let tag = format!("\"{}\"", BASE64_URL_SAFE_NO_PAD.encode(digest(&SHA256, octets)));
@@ -65,7 +64,7 @@ mod tests {
         path::{Path, PathBuf},
     };
 
-    /// Returns the files of the page in the order of their names, each with its digest, as `build-page` lists them.
+    /// Returns the page's source files with their digests, sorted by name, in the format of `build-page`.
     fn sources() -> String {
         let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("page");
         let mut files = Vec::new();
@@ -90,13 +89,13 @@ mod tests {
     }
 
     #[test]
-    fn the_page_is_built_from_the_present_sources() {
+    fn the_page_is_built_from_the_current_sources() {
         let built_from = include_str!("../page/dist/sources");
         assert!(built_from == sources(), "run node/crates/console/build-page and commit page/dist");
     }
 
     #[test]
-    fn a_file_that_is_known_is_not_sent_again() {
+    fn a_matching_etag_returns_not_modified() {
         let first = file("", &HeaderMap::new()).expect("the page");
         let tag = first.headers()[header::ETAG].clone();
         let known = file("", &HeaderMap::from_iter([(header::IF_NONE_MATCH, tag)])).expect("the same");

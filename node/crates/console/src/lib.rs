@@ -1,16 +1,16 @@
-//! The console: a page at the edge's admin port that shows the cluster and the resource tree, and sends requests in the
-//! name of any entity.
+//! The console: a web UI on the edge's admin port that shows the cluster and the resource tree, and sends requests as
+//! any entity.
 //!
-//! In reading order: [`Console`] answers below `/console/`; `people` has the people who may sign in, `sessions` those
-//! who have, `throttle` slows down password guessing; `door` sends requests to the SCL, `questions` asks the members of
-//! the cluster, `overview` cuts their answers into pages; [`Recorder`] records the edge's incoming requests while
-//! somebody watches; `files` has the page itself, which is built from `page/`.
+//! In reading order: [`Console`] handles requests under `/console/`; `people` holds the users, `sessions` their
+//! sessions, and `throttle` slows down password guessing; `door` sends requests to the SCL, `questions` queries the
+//! cluster members, and `overview` paginates their responses; [`Recorder`] records the edge's incoming requests while a
+//! user is watching; `files` serves the frontend, which is built from `page/`.
 //!
-//! A request of the console passes through the [`Door`] that the edge provides and is handled like any other, including
-//! access rights. Changes are written to the audit log before they are carried out.
+//! A console request passes through the edge's [`Door`] and is handled like any other, including access control.
+//! Changes are written to the audit log before they are executed.
 //!
-//! Invariants: without a session only the page and the sign-in are served; the cluster is asked only while somebody
-//! uses the console; passwords are never logged and do not stay in memory.
+//! Invariants: without a session, only the frontend and the sign-in are served; the cluster is queried only while the
+//! console is in use; passwords are never logged and do not stay in memory.
 
 pub use renamed::*;
 

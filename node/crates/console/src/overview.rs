@@ -1,6 +1,6 @@
-//! The cluster as the page shows it: totals, and one page of nodes and of groups, first those that need a hand.
+//! The cluster overview: totals, and one page each of nodes and groups, starting with those that need attention.
 //!
-//! The size of an answer does not depend on the size of the cluster.
+//! The response size does not depend on the cluster size.
 
 use banyan_client::cluster::{Cluster, Group, Member};
 use serde_json::{Value, json};
@@ -10,42 +10,42 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// Number of rows of a page.
+/// Number of rows per page.
 const ROWS: usize = 25;
-/// Limit of names in a problem; more are counted.
+/// Maximum number of names listed for a problem; the rest are only counted.
 const NAMED_MAX: usize = 5;
-/// Committed entries that a replica may lack before it needs a hand.
+/// Number of committed entries by which a replica may lag before it needs attention.
 const BEHIND: u64 = 100;
-/// No rates are computed from an answer that is older.
+/// Maximum age of the previous overview for computing rates.
 const RATES_WITHIN: Duration = Duration::from_secs(60);
 
 /// State of the cluster at one moment.
 pub(crate) struct Overview {
     pub(crate) cluster: Cluster,
     at: Instant,
-    /// Committed entries a second, by group.
+    /// Committed entries per second, by group.
     rates: HashMap<u64, f64>,
 }
 
-/// The part of the cluster that somebody looks at.
+/// The part of the cluster that the user is viewing.
 #[derive(Default)]
 pub(crate) struct Selection {
-    /// Part of a node's number, address or zone, or of a group's name. A node's groups are found with it.
+    /// Substring of a node's ID, address or zone, or of a group's name. A matching node also selects its groups.
     pub(crate) find: String,
-    /// Pages are counted from 1; a number beyond the last page means that one.
+    /// Page numbers start at 1 and are clamped to the last page.
     pub(crate) nodes_page: usize,
     pub(crate) groups_page: usize,
 }
 
 impl Overview {
-    /// Creates an overview, with the rates since the one before.
+    /// Creates an overview, with the rates since the previous one.
     pub(crate) fn new(cluster: Cluster, at: Instant, before: Option<&Overview>) -> Overview {
         let before = before.filter(|before| before.at < at && at - before.at <= RATES_WITHIN);
         let rates = before.map(|before| rates(&before.cluster, &cluster, at - before.at));
         Overview { cluster, at, rates: rates.unwrap_or_default() }
     }
 
-    /// Returns the answer to the page (`Overview` in `page/src/api.ts`).
+    /// Returns the response for the frontend (`Overview` in `page/src/api.ts`).
     pub(crate) fn show(&self, selection: &Selection) -> Value {
         let Cluster { cluster, epoch, members, groups, .. } = &self.cluster;
         let find = selection.find.trim().to_lowercase();
@@ -107,7 +107,7 @@ impl Overview {
     }
 }
 
-/// Reason to look at a node or a group, the most urgent first.
+/// How urgently a node or group needs attention, most urgent first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Urgency {
     Down,
@@ -130,7 +130,7 @@ fn node_urgency(member: &Member) -> Urgency {
 
 fn group_urgency(group: &Group) -> Urgency {
     let is_learner = |role: &Option<String>| role.as_deref() == Some("Learner");
-    // A learner begins far behind.
+    // A learner starts far behind, so its lag is expected.
     let mut voters = group.replicas.iter().filter(|replica| !is_learner(&replica.role));
     if group.state == "leaderless" {
         Urgency::Down
@@ -155,13 +155,13 @@ fn rates(before: &Cluster, now: &Cluster, interval: Duration) -> HashMap<u64, f6
     now.groups.iter().filter_map(committed).filter_map(rate).collect()
 }
 
-/// Returns the number of items, and the first ones.
+/// Returns the number of items and the first few of them.
 fn first<T: serde::Serialize>(mut items: impl Iterator<Item = T>) -> Value {
     let first: Vec<T> = items.by_ref().take(NAMED_MAX).collect();
     json!({ "count": first.len() + items.count(), "first": first })
 }
 
-/// Some rows of a list.
+/// One page of a list.
 struct Page<'a, T> {
     number: usize,
     pages: usize,

@@ -1,7 +1,7 @@
-//! People who may sign in.
+//! The users who may sign in.
 //!
-//! Only digests of the passwords stay in memory. They are made with a random key of the process, so they are useless
-//! outside of it, and are compared in constant time.
+//! Only password digests stay in memory. They use a random per-process key, so they are useless outside the process,
+//! and they are compared in constant time.
 
 use crate::ConfigError;
 use aws_lc_rs::{hmac, rand::SystemRandom};
@@ -9,18 +9,18 @@ use serde::Deserialize;
 use std::{collections::BTreeMap, fs, path::Path, sync::Arc};
 use zeroize::Zeroizing;
 
-/// Minimum length of a password in characters; a shorter one can be guessed in spite of the throttle.
+/// Minimum password length in characters. A shorter password could be guessed despite the throttle.
 const PASSWORD_MIN: usize = 12;
 
-/// A person who may sign in.
+/// A user who may sign in.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Person {
     pub(crate) name: String,
-    /// True if the person may not change anything.
+    /// True if the user may not change anything.
     pub(crate) read_only: bool,
 }
 
-/// The people who may sign in.
+/// The users who may sign in.
 pub struct People {
     key: hmac::Key,
     entries: BTreeMap<String, (hmac::Tag, Arc<Person>)>,
@@ -51,15 +51,15 @@ impl People {
         })?;
         let wrong = |why| Err(ConfigError::Person { file: file.to_owned(), why });
         let Ok(key) = hmac::Key::generate(hmac::HMAC_SHA256, &SystemRandom::new()) else {
-            return wrong("the machine gives no random numbers".to_owned());
+            return wrong("failed to generate a random key".to_owned());
         };
         let mut entries = BTreeMap::new();
         for Entry { name, password, read_only: reads } in people {
             if name.is_empty() || name.chars().any(char::is_control) {
-                return wrong("a name is empty or has control characters".to_owned());
+                return wrong("a name is empty or contains control characters".to_owned());
             }
             if password.chars().count() < PASSWORD_MIN {
-                return wrong(format!("the password of {name} has fewer than {PASSWORD_MIN} characters"));
+                return wrong(format!("the password of {name} is shorter than {PASSWORD_MIN} characters"));
             }
             let person = Person { name: name.clone(), read_only: reads || read_only };
             if entries.insert(name.clone(), (hmac::sign(&key, password.as_bytes()), person.into())).is_some()
@@ -68,12 +68,12 @@ impl People {
             }
         }
         if entries.is_empty() {
-            return wrong("nobody is listed".to_owned());
+            return wrong("no users are listed; add a [[people]] entry".to_owned());
         }
         Ok(People { key, entries })
     }
 
-    /// Returns the person with this name and password.
+    /// Returns the user with this name and password.
     pub(crate) fn find(&self, name: &str, password: &str) -> Option<Arc<Person>> {
         let entry = self.entries.get(name);
         // An unknown name must take as long as a wrong password.
@@ -119,16 +119,16 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_list_is_refused_without_a_word_of_it() {
+    fn an_invalid_file_is_rejected_without_revealing_a_password() {
         for (text, expected) in [
-            ("[[people]]\nname = \"ada\"\npassword = hush", ", line 3: not [[people]]"),
+            ("[[people]]\nname = \"ada\"\npassword = hush", ", line 3: expected [[people]]"),
             (
                 "[[people]]\nname = \"ada\"\npassword = \"hush hush hush\"\ncolour = 1",
-                ", line 4: not [[people]]",
+                ", line 4: expected [[people]]",
             ),
-            ("[[people]]\nname = \"ada\"\npassword = \"hush\"", ": the password of ada has fewer than 12"),
+            ("[[people]]\nname = \"ada\"\npassword = \"hush\"", ": the password of ada is shorter than 12"),
             ("[[people]]\nname = \"\"\npassword = \"hush hush hush\"", ": a name is empty"),
-            ("people = []", ": nobody is listed"),
+            ("people = []", ": no users are listed"),
             (
                 "[[people]]\nname = \"ada\"\npassword = \"hush hush hush\"\n\
                  [[people]]\nname = \"ada\"\npassword = \"hush hush hush\"",

@@ -1,6 +1,6 @@
-//! Questions to the members of the cluster, the same as those of `banyan ctl`.
+//! Queries to the cluster members, the same ones that `banyan ctl` sends.
 //!
-//! However many people use the console, each question is sent at most once in [`FRESH`].
+//! Regardless of the number of users, each query is sent at most once per [`FRESH`].
 
 use crate::{
     cache::Cache,
@@ -23,19 +23,19 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 use tonic::transport::Channel;
 
-/// Maximum age of an answer.
+/// Maximum age of a cached response.
 const FRESH: Duration = Duration::from_millis(900);
-/// Maximum age of the cluster's status for each of its groups, if that is more than [`FRESH`]: every member reports all its
-/// replicas.
+/// Maximum age of the cached cluster status, per group, if the total exceeds [`FRESH`]. The query's cost grows with the
+/// number of groups, because every member reports all its replicas.
 const FRESH_PER_GROUP: Duration = Duration::from_micros(100);
-/// Time limit for a member's answer, so that a silent member does not delay the others' answers.
+/// Timeout for a member's response, so that an unresponsive member does not delay the others.
 const WITHIN: Duration = Duration::from_secs(3);
-/// Time limit for an explanation, which may need the leader of a shard and rights of other SCLs.
+/// Timeout for an explanation, which may need a shard leader and accessRights from other SCLs.
 const EXPLAINED_WITHIN: Duration = Duration::from_secs(12);
 
 /// The status of the cluster.
 struct Status {
-    /// Members send it again only after a change.
+    /// Cached cluster metadata. Members resend it only after a change.
     directory: Option<DirectoryState>,
     overview: Overview,
 }
@@ -73,7 +73,7 @@ impl Questions {
         let status = self.status.get_or_ask(|before| ask_status(self.client.clone(), before)).await;
         let overview = &status.overview;
         if overview.cluster.cluster.is_none() {
-            return refusal(StatusCode::BAD_GATEWAY, "no member of the cluster answers");
+            return refusal(StatusCode::BAD_GATEWAY, "no cluster member is responding");
         }
         answer(overview)
     }
@@ -105,7 +105,7 @@ impl Questions {
         cached(&self.stored, ask).await
     }
 
-    /// Returns the subscriptions at or below a path with their waiting notifications, the longest waiting first.
+    /// Returns the subscriptions at or below a path with their pending notifications, longest pending first.
     pub(crate) async fn subscriptions(&self, scl: &Scl, below: Option<Path>) -> Response {
         let client = self.client.clone();
         let scl = scl.clone();
@@ -141,7 +141,7 @@ impl Questions {
             let lines: Vec<_> = all.iter().map(line).collect();
             value!({ "subscriptions": lines, "more": more, "silent_members": silent })
         };
-        // A question about a part of the tree is not shared, and must not wait for others.
+        // A query for part of the tree is not shared, and must not wait for other queries.
         match below {
             None => cached(&self.subscriptions, ask).await,
             Some(_) => json(StatusCode::OK, &ask.await),
@@ -152,10 +152,10 @@ impl Questions {
     pub(crate) async fn explain(&self, scl: &Scl, from: &str, method: &str, target: &str) -> Response {
         let Some(method) = Method::from_str_name(method).filter(|method| *method != Method::Unspecified)
         else {
-            return refusal(StatusCode::BAD_REQUEST, "method: none of the SCL's");
+            return refusal(StatusCode::BAD_REQUEST, "method: expected CREATE, RETRIEVE, UPDATE, DELETE, EXECUTE or NOTIFY");
         };
         let Some(path) = scl.local_path(target) else {
-            return refusal(StatusCode::BAD_REQUEST, format!("target: not below {}", scl.base));
+            return refusal(StatusCode::BAD_REQUEST, format!("target: expected a path under {}", scl.base));
         };
         let Entity(requesting_entity) = scl.normalise(from);
         let request =
@@ -175,7 +175,7 @@ impl Questions {
                 json(StatusCode::OK, &answer)
             }
             Some(Err(status)) => refusal(StatusCode::BAD_GATEWAY, status.message()),
-            None => refusal(StatusCode::BAD_GATEWAY, "no member of the cluster answers"),
+            None => refusal(StatusCode::BAD_GATEWAY, "no cluster member is responding"),
         }
     }
 }
@@ -184,14 +184,14 @@ async fn cached(cache: &Cache<Value>, ask: impl Future<Output = Value> + Send + 
     json(StatusCode::OK, &*cache.get_or_ask(|_| async { (ask.await, FRESH) }).await)
 }
 
-/// Returns the status, and the time for which it is used.
+/// Returns the cluster status and how long to cache it.
 async fn ask_status(client: Client, before: Option<Arc<Status>>) -> (Status, Duration) {
     let question = |directory: Option<&DirectoryState>| {
         let request = cluster::status_after(directory);
         move |mut admin: AdminClient<Channel>| async move { admin.status(request).await }
     };
     let directory = before.as_ref().and_then(|before| before.directory.clone());
-    // One member is asked first, so that not all of them send a changed directory.
+    // Query one member first, so that changed metadata is not sent by every member.
     let first = client.ask_any_member(WITHIN, question(directory.as_ref())).await.and_then(Result::ok);
     let has_answered = first.is_some();
     let directory = first.and_then(|status| status.directory).or(directory);

@@ -1,10 +1,10 @@
-//! Records the edge's incoming requests while somebody watches.
+//! Records the edge's incoming requests while a user is watching.
 //!
-//! Each filter has a tape of its own with the newest matching requests, which ends when nobody asks for it any more.
-//! Without tapes a request costs one look at a number.
+//! Each filter has its own buffer (`Tape`) of the newest matching requests, which expires once it is no longer read.
+//! Without any buffer, the cost per request is one atomic load.
 //!
-//! A record has the requestingEntity, the target, the status and the beginning of both bodies. It never has
-//! credentials: of the headers only `Content-Type` is kept.
+//! A record holds the requestingEntity, the target, the status and the start of both bodies. It never holds
+//! credentials: `Content-Type` is the only header kept.
 
 pub use crate::renamed::recorder::*;
 
@@ -21,13 +21,13 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// Limit of requests on a tape; the oldest is dropped first.
+/// Maximum number of requests per buffer; the oldest is dropped first.
 const REQUESTS_MAX: usize = 200;
-/// Limit of tapes; the one whose last question is the oldest is dropped first.
+/// Maximum number of buffers; the least recently read is dropped first.
 const TAPES_MAX: usize = 8;
-/// Time for which a tape continues after the last question.
+/// How long a buffer keeps recording after it was last read.
 const TAPE_LIFETIME: Duration = Duration::from_secs(10);
-/// Limit for the recorded part of an answer, in octets.
+/// Maximum recorded size of a response body, in bytes.
 const ANSWER_MAX: usize = 4 << 10;
 
 /// Filter for requests; all conditions must match.
@@ -35,9 +35,9 @@ const ANSWER_MAX: usize = 4 << 10;
 pub struct RequestFilter {
     /// Prefix of the path.
     pub below: String,
-    /// Part of the requestingEntity.
+    /// Substring of the requestingEntity.
     pub entity: String,
-    /// Selects only refused and failed requests.
+    /// Selects only rejected and failed requests.
     pub failed: bool,
 }
 
@@ -49,10 +49,10 @@ impl RequestFilter {
     }
 }
 
-/// A request and its answer.
+/// A request and its response.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 pub struct RequestRecord {
-    /// Number on its tape; increases even over a restart of the edge.
+    /// Sequence number in the buffer. It keeps increasing across edge restarts.
     number: u64,
     at: String,
     method: String,
@@ -74,14 +74,14 @@ struct Tape {
     requests: VecDeque<RequestRecord>,
 }
 
-/// All tapes of an edge.
+/// The request recorder of an edge, with one buffer per filter.
 #[derive(Default)]
 pub struct Recorder {
     tape_count: AtomicUsize,
     tapes: Mutex<Vec<Tape>>,
 }
 
-/// A request that is recorded when it is answered.
+/// A request in progress, which is recorded once its response is ready.
 pub struct OpenRecord<'a> {
     recorder: &'a Recorder,
     start: Instant,
@@ -90,7 +90,7 @@ pub struct OpenRecord<'a> {
 }
 
 impl Recorder {
-    /// Begins to record a request. `None` if there is no tape.
+    /// Starts recording a request. Returns `None` if there is no buffer.
     pub fn begin<B>(&self, request: &mut Request<B>, peer: &Peer) -> Option<OpenRecord<'_>> {
         if self.tape_count.load(Ordering::Relaxed) == 0 {
             return None;
@@ -115,8 +115,8 @@ impl Recorder {
         Some(OpenRecord { recorder: self, start: Instant::now(), tap, record })
     }
 
-    /// Returns the requests that match a filter after a number, oldest first, and keeps the filter's tape running for a
-    /// while.
+    /// Returns the matching requests with a number above `after`, oldest first, and keeps the filter's buffer recording
+    /// for a while.
     pub fn read(&self, filter: &RequestFilter, after: u64) -> Vec<RequestRecord> {
         let now = Instant::now();
         let mut tapes = self.tapes.lock();
@@ -143,7 +143,7 @@ impl Recorder {
 }
 
 impl OpenRecord<'_> {
-    /// Records the request with its answer.
+    /// Records the request with its response.
     pub fn end(self, response: &Response) {
         let OpenRecord { recorder, start, tap, mut record } = self;
         let request = tap.seen();
@@ -198,11 +198,11 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn only_what_somebody_looks_for_is_written_down() {
+    async fn only_requests_that_match_an_active_filter_are_recorded() {
         let recorder = Recorder::default();
         let all = RequestFilter::default();
         let failed = RequestFilter { below: "/m2m/a".to_owned(), failed: true, ..RequestFilter::default() };
-        assert!(!play(&recorder, "/m2m/a", 200), "nobody looks");
+        assert!(!play(&recorder, "/m2m/a", 200), "no filter is active");
         assert!(recorder.read(&all, 0).is_empty() && recorder.read(&failed, 0).is_empty());
         for (path, status) in [("/m2m/a", 200), ("/m2m/a/b", 404), ("/m2m/c", 404)] {
             assert!(play(&recorder, path, status));
@@ -217,11 +217,11 @@ mod tests {
 
         tokio::time::advance(TAPE_LIFETIME).await;
         play(&recorder, "/m2m/a", 200);
-        assert!(!play(&recorder, "/m2m/a", 200), "nobody has looked for a while");
+        assert!(!play(&recorder, "/m2m/a", 200), "the filters have expired");
     }
 
     #[tokio::test(start_paused = true)]
-    async fn tapes_and_what_is_on_them_are_bounded() {
+    async fn the_number_and_size_of_buffers_are_bounded() {
         let recorder = Recorder::default();
         for number in 0..TAPES_MAX + 3 {
             recorder.read(&RequestFilter { entity: number.to_string(), ..RequestFilter::default() }, 0);

@@ -1,19 +1,19 @@
-//! Answers of the console itself, with restrictions for browsers.
+//! The console's own responses, with security headers for browsers.
 
 use banyan_http::Response;
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue, StatusCode, header};
 use serde::Serialize;
 
-/// Asks for a sign-in. A standard challenge would make the browser open its own dialog.
+/// The header that requests a sign-in. A standard challenge would make the browser open its own dialog.
 pub(crate) const CONSOLE: HeaderName = HeaderName::from_static("x-console");
 
 pub(crate) fn json(status: StatusCode, value: &impl Serialize) -> Response {
-    // Fails only for maps whose keys are not text.
+    // Serialization fails only for maps with non-string keys.
     with(status, "application/json", serde_json::to_vec(value).unwrap_or_default())
 }
 
-/// Returns a refusal with its reason.
+/// Returns an error response with the reason.
 pub(crate) fn refusal(status: StatusCode, why: impl Into<String>) -> Response {
     json(status, &serde_json::json!({ "error": why.into() }))
 }
@@ -28,7 +28,7 @@ pub(crate) fn with(status: StatusCode, content_type: &'static str, body: impl In
     response
 }
 
-/// Restricts what a browser may do with an answer.
+/// Adds the security headers that restrict what a browser may do with a response.
 pub(crate) fn guard(response: &mut Response, policy: &'static str) {
     let headers = response.headers_mut();
     for (name, value) in [

@@ -1,7 +1,7 @@
-//! Sessions of the people who are signed in at this edge.
+//! Sessions of the users who are signed in at this edge.
 //!
-//! A session is a random number that the browser keeps in a cookie and the edge knows by its digest. It ends after
-//! eight hours, with a sign-out, or with the edge.
+//! A session ID is a random number. The browser stores it in a cookie, and the edge stores only its digest. A session
+//! lasts until sign-out or until the edge exits, and for at most eight hours.
 
 use crate::people::Person;
 use aws_lc_rs::{
@@ -15,18 +15,18 @@ use tokio::time::Instant;
 
 /// Duration of a session.
 pub(crate) const LIFETIME: Duration = Duration::from_secs(8 * 3600);
-/// Limit of sessions; the oldest is ended first.
+/// Maximum number of sessions; the oldest is evicted first.
 const SESSIONS_MAX: usize = 1_000;
 const OCTETS: usize = 32;
 
 #[derive(Default)]
 pub(crate) struct Sessions(Mutex<HashMap<[u8; 32], Session>>);
 
-/// The person, and the time when the session ends.
+/// The user and the session's expiry time.
 type Session = (Arc<Person>, Instant);
 
 impl Sessions {
-    /// Starts a session and returns its number; `None` if the system has no random numbers.
+    /// Starts a session and returns its ID, or `None` if the system's random number generator fails.
     pub(crate) fn begin(&self, person: Arc<Person>) -> Option<String> {
         let mut number = [0; OCTETS];
         rand::fill(&mut number).ok()?;
@@ -53,8 +53,8 @@ impl Sessions {
     }
 }
 
-/// Returns the digest by which a session is found. The duration of a look-up may reveal something about the digest, but
-/// nothing about the number.
+/// Returns the digest under which a session is stored. The timing of a lookup may leak information about the digest,
+/// but not about the session ID.
 fn digest_of(number: &str) -> [u8; 32] {
     let mut octets = [0; 32];
     octets.copy_from_slice(digest(&SHA256, number.as_bytes()).as_ref());
@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_session_ends_by_itself_or_when_it_is_told_to() {
+    async fn a_session_ends_on_expiry_or_sign_out() {
         let sessions = Sessions::default();
         let ada = Arc::new(Person { name: "ada".to_owned(), read_only: false });
         let one = sessions.begin(ada.clone()).expect("random");
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn there_are_never_too_many() {
+    async fn the_oldest_session_is_evicted_at_the_limit() {
         let sessions = Sessions::default();
         let ada = Arc::new(Person { name: "ada".to_owned(), read_only: false });
         let first = sessions.begin(ada.clone()).expect("random");

@@ -1,23 +1,24 @@
-//! Slows down password guessing: after some wrong passwords in a row a source has to wait, each time twice as long.
+//! Slows down password guessing: after several consecutive wrong passwords, a source must wait, with exponential
+//! backoff.
 
 use parking_lot::Mutex;
 use std::{collections::HashMap, net::IpAddr, time::Duration};
 use tokio::time::Instant;
 
-/// Number of wrong passwords in a row without a delay, since people mistype.
+/// Number of consecutive wrong passwords that cause no delay, to allow for typos.
 const FREE: u32 = 4;
 const WAIT_MAX: Duration = Duration::from_secs(60);
 /// Time without a wrong password after which a source is forgotten.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(3600);
-/// Limit of sources in the table. If it is full, further ones are refused: honest users do not come from so many.
+/// Maximum number of tracked sources. When the table is full, new sources are rejected: legitimate users do not come
+/// from that many addresses.
 const SOURCES_MAX: usize = 10_000;
 
 #[derive(Default)]
 pub(crate) struct Throttle(Mutex<HashMap<IpAddr, (u32, Instant)>>);
 
 impl Throttle {
-    /// Counts an attempt as wrong until [`Throttle::right`] is called. `Err` has the time until the next attempt is
-    /// allowed.
+    /// Counts an attempt as failed until `take_back` is called. `Err` holds the time until the next attempt is allowed.
     pub(crate) fn count_attempt(&self, source: IpAddr) -> Result<(), Duration> {
         let now = Instant::now();
         let mut sources = self.0.lock();
@@ -39,8 +40,8 @@ impl Throttle {
         Ok(())
     }
 
-    /// Takes the last attempt back. Earlier wrong ones still count: somebody with one valid password may be guessing
-    /// another.
+    /// Removes the last attempt from the count. Earlier failures still count, because a user with one valid password
+    /// may be guessing another.
     pub(crate) fn take_back(&self, source: IpAddr) {
         if let Some((wrong, _)) = self.0.lock().get_mut(&source) {
             *wrong = wrong.saturating_sub(1);
@@ -48,7 +49,7 @@ impl Throttle {
     }
 }
 
-/// Returns the pause after this many wrong passwords.
+/// Returns the delay after this many wrong passwords.
 fn pause(wrong: u32) -> Duration {
     match wrong.checked_sub(FREE + 1) {
         None => Duration::ZERO,
@@ -65,7 +66,7 @@ mod tests {
     const EVE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 2));
 
     #[tokio::test(start_paused = true)]
-    async fn who_guesses_waits_ever_longer_and_nobody_else_does() {
+    async fn the_delay_grows_only_for_the_source_that_guesses() {
         let throttle = Throttle::default();
         for _ in 0..=FREE {
             assert_eq!(throttle.count_attempt(EVE), Ok(()));

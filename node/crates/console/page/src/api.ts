@@ -179,7 +179,7 @@ async function call(address: string, init: RequestInit = {}): Promise<Response> 
     response = await fetch(address, { ...init, headers, redirect: "error" });
   } catch (error) {
     if (init.signal?.aborted) throw error;
-    throw new Refused(0, "the edge does not answer");
+    throw new Refused(0, "the edge is not responding");
   }
   if (response.headers.get("X-Console") === "sign in") {
     signedOut.dispatchEvent(new Event("signed-out"));
@@ -273,7 +273,7 @@ async function text(response: Response): Promise<string> {
     size += value.length;
     if (size > ANSWER_MAX) {
       await reader.cancel();
-      throw new Refused(response.status, `the answer has more than ${ANSWER_MAX >> 20} MiB: ask for less of it`);
+      throw new Refused(response.status, `the response is larger than ${ANSWER_MAX >> 20} MiB; narrow the request`);
     }
     parts.push(decoder.decode(value, { stream: true }));
   }

@@ -61,7 +61,7 @@ export function App() {
     return (
       <main class="alone">
         <Trouble error={error} />
-        {session && <p class="notice">This edge has not found its cluster yet.</p>}
+        {session && <p class="notice">This edge is not connected to its cluster yet.</p>}
       </main>
     );
   }
@@ -96,11 +96,11 @@ function Frame({ session, scl, route, out }: View & { out: () => void }) {
           </button>
           <Theme />
           <button type="button" class="quiet" onClick={() => help.current?.showModal()} title="?">
-            Keys
+            Shortcuts
           </button>
           <span class="person">
             {session.name}
-            {session.read_only && <small>reads only</small>}
+            {session.read_only && <small>read-only</small>}
           </span>
           <button type="button" class="quiet" onClick={end}>
             Sign out
@@ -111,9 +111,9 @@ function Frame({ session, scl, route, out }: View & { out: () => void }) {
         {/* What is entered into a request stays until another one is opened. */}
         <Shown key={route.page === "request" ? location.hash : route.page} session={session} scl={scl} route={route} />
       </main>
-      <dialog ref={help} aria-label="Keys" onClick={event => event.target === event.currentTarget && event.currentTarget.close()}>
+      <dialog ref={help} aria-label="Keyboard shortcuts" onClick={event => event.target === event.currentTarget && event.currentTarget.close()}>
         <form method="dialog">
-          <h2>Keys</h2>
+          <h2>Keyboard shortcuts</h2>
           <dl class="keys">
             {views.map(([page, name, key]) => (
               <div key={page}>
@@ -124,11 +124,11 @@ function Frame({ session, scl, route, out }: View & { out: () => void }) {
               </div>
             ))}
             {[
-              ["/", "Filter or search field"],
-              ["p", "Stand still, go on"],
-              ["↑ ↓ ← →", "Move in the tree, open and close"],
+              ["/", "Focus the filter or search field"],
+              ["p", "Pause or resume updates"],
+              ["↑ ↓ ← →", "Navigate the tree, expand or collapse"],
               ["Ctrl Enter", "Send the request"],
-              ["?", "This list"],
+              ["?", "Show this list"],
             ].map(([key, name]) => (
               <div key={key}>
                 <dt>
@@ -177,7 +177,7 @@ function Theme() {
   }, [theme]);
   const next = themes[(themes.indexOf(theme) + 1) % themes.length]!;
   return (
-    <button type="button" class="quiet" onClick={() => setTheme(next)} title="Light, dark or as the system has it">
+    <button type="button" class="quiet" onClick={() => setTheme(next)} title="Theme: light, dark or system default">
       {{ light: "Light", dark: "Dark" }[theme] ?? "Auto"}
     </button>
   );

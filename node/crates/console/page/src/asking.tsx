@@ -27,10 +27,10 @@ export function As({ scl }: { scl: View["scl"] }) {
         <input key={as} name="as" defaultValue={as} spellcheck={false} autocapitalize="off" onChange={event => choose(event.currentTarget.value)} />
       </label>
       {as === scl.base ? (
-        <small>this SCL, which may read everything</small>
+        <small>this SCL, which has full access</small>
       ) : (
         <button type="button" class="quiet" onClick={() => choose(scl.base)}>
-          This SCL
+          Reset to this SCL
         </button>
       )}
     </form>
@@ -94,8 +94,8 @@ export function Because({ said, scl, ...request }: { from: string; method: strin
     );
   }
   return (
-    <section class={`verdict ${data.allowed ? "good" : "bad"}`} aria-label="Why">
-      <h2>{said ?? (data.allowed ? "Allowed" : `Refused: ${data.refused}`)}</h2>
+    <section class={`verdict ${data.allowed ? "good" : "bad"}`} aria-label="Explanation">
+      <h2>{said ?? (data.allowed ? "Allowed" : `Denied: ${data.refused}`)}</h2>
       <ol>
         {data.because.map(line => (
           <li key={line}>{line}</li>

@@ -70,7 +70,7 @@ function Below({ path, depth, ...place }: Place & { path: string; depth: number 
   if (!data) {
     return error ? (
       <p class="none" style={style}>
-        {isRefusal(error.status) ? "not to be seen" : error.message}
+        {isRefusal(error.status) ? "not accessible" : error.message}
       </p>
     ) : null;
   }
@@ -82,7 +82,7 @@ function Below({ path, depth, ...place }: Place & { path: string; depth: number 
       ))}
       {data.length > shown.length && (
         <li role="none" class="none" style={style}>
-          and {many(data.length - shown.length, "other")}
+          and {many(data.length - shown.length, "more", "more")}
         </li>
       )}
     </ul>

@@ -1,8 +1,8 @@
-/** Campaigns: a command for every device of a group (docs/device-management.md). */
+/** Campaigns: one command executed on every device in a group (docs/device-management.md). */
 import { type Fault, fault } from "./command";
 import type { Attributes, Resource } from "./resource";
 
-/** The searchString by which the SCL finds campaigns. */
+/** The searchString that identifies campaigns. */
 export const CAMPAIGN = "banyan:campaign";
 const NAMESPACE = `{urn:${CAMPAIGN}}`;
 
@@ -11,14 +11,14 @@ export interface Progress {
   begun: number;
   succeeded: number;
   failed: number;
-  /** Did not fetch the command in time. */
+  /** Devices that did not fetch the command in time. */
   unreached: number;
-  /** Were deleted, left the group, are not devices, or already ran the target version. */
+  /** Members that were deleted, left the group, are not devices, or already ran the target version. */
   skipped: number;
-  /** Carry out the command, or wait to fetch it. */
+  /** Devices that are executing the command or have yet to fetch it. */
   running: number;
   end: string;
-  /** Why it does not go on; empty if it does. */
+  /** The reason why the campaign is blocked; empty if it is not. */
   why: string;
   failures: { device: string; fault: Fault }[];
 }
@@ -26,7 +26,7 @@ export interface Progress {
 export const isCampaign = ({ type, attributes }: Resource) =>
   type === "mgmtObj" && !!(attributes.searchStrings as { searchString?: string[] } | undefined)?.searchString?.includes(CAMPAIGN);
 
-/** The texts of a campaign's elements with this name, or of its progress's. */
+/** Returns the values of all elements with this name in a campaign or its progress resource. */
 export const elements = (attributes: Attributes, name: string) => [attributes[NAMESPACE + name] ?? []].flat().map(String);
 export const element = (attributes: Attributes, name: string) => elements(attributes, name)[0] ?? "";
 
@@ -50,13 +50,13 @@ export function progress(attributes: Attributes): Progress {
   };
 }
 
-/** Reads `/m2m/scls/box-7: 9016 no such file`. */
+/** Parses `/m2m/scls/box-7: 9016 no such file`. */
 function failure(text: string): Progress["failures"][number] {
   const [device = "", why = ""] = text.split(/: (.*)/s);
   const [, code, said] = /^(\d{4}) ?(.*)/s.exec(why) ?? [];
   if (code) return { device, fault: fault(code, said) };
   const isGone = why.startsWith("NotFound");
-  return { device, fault: isGone ? { words: "it has no such command, or the campaign's creator may not execute it", code: why } : { words: why, code: "" } };
+  return { device, fault: isGone ? { words: "the device has no such command, or the campaign's creator is not allowed to execute it", code: why } : { words: why, code: "" } };
 }
 
 /** The number of devices that may have the command in the current stage, as in node/crates/member/src/devices/campaign/plan.rs. */
@@ -68,7 +68,7 @@ export function stageEnd({ devices, succeeded, failed, running }: Progress, stag
 /** The element that pauses or resumes a campaign. */
 export const inState = (state: string) => ({ [`${NAMESPACE}state`]: state });
 
-/** What a new campaign begins as in the editor. */
+/** The editor's template for a new campaign. */
 export const beginning = (base: string) => ({
   mgmtObj: {
     id: "firmware-2",

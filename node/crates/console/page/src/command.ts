@@ -1,65 +1,65 @@
-/** Commands of managed devices: execInstances, and what TR-069 calls a fault, in plain words. */
+/** Commands for managed devices: execInstances, and readable descriptions of TR-069 faults. */
 import type { WakeFailure } from "./api";
 import { isLwM2m } from "./lwm2m";
 import type { Attributes } from "./resource";
 
-/** A command that was given to a device. */
+/** A command that was issued to a device. */
 export interface Execution {
   path: string;
-  /** Name of its mgmtCmd. */
+  /** Name of the mgmtCmd. */
   name: string;
   cmdType: string;
   status: "INITIATED" | "STARTED" | "CANCELLING" | "FINISHED";
   created: string;
-  /** Undefined until the device has got it. */
+  /** Undefined until the device has received the command. */
   sent?: string;
   fault?: Fault;
 }
 
 export interface Fault {
   words: string;
-  /** As the device said it, for whoever looks it up. */
+  /** The code and text as the device reported them, for reference. */
   code: string;
 }
 
 const faults: Record<string, string> = {
-  9000: "the device does not know this command",
-  9001: "the device refuses",
-  9002: "the device has an internal error",
-  9003: "an argument is wrong or missing",
-  9004: "the device has no memory or space for it",
+  9000: "the device does not support this command",
+  9001: "the device denied the request",
+  9002: "the device had an internal error",
+  9003: "an argument is invalid or missing",
+  9004: "the device is out of memory or storage",
   9010: "the download failed",
   9011: "the upload failed",
-  9012: "the file server refuses the user name or password",
-  9013: "the device does not support the protocol of the URL",
+  9012: "the file server rejected the user name or password",
+  9013: "the device does not support the URL's protocol",
   9014: "the device cannot join the multicast group",
   9015: "the device cannot reach the file server",
-  9016: "the file server does not give the device this file",
-  9017: "the download broke off",
-  9018: "the file is damaged or not for this device",
-  9019: "the file's signature is wrong",
-  9020: "the download did not fit into its time window",
-  9021: "the transfer can no longer be cancelled",
+  9016: "the device cannot access the file on the file server",
+  9017: "the download was interrupted",
+  9018: "the file is corrupted or not intended for this device",
+  9019: "the file's signature is invalid",
+  9020: "the download did not complete within its time window",
+  9021: "the transfer can no longer be canceled",
   9022: "the UUID is malformed",
   9023: "the device has no such execution environment",
   9024: "the execution environment is disabled",
-  9025: "the software is not for this execution environment",
-  9026: "the software is installed already",
-  9027: "the device has no resources left for the software",
+  9025: "the software does not match this execution environment",
+  9026: "the software is already installed",
+  9027: "the device has insufficient resources for the software",
   9028: "the device has no such software",
-  9029: "the software is in a state that does not allow it",
-  9030: "the device does not go back to an older version",
+  9029: "the software's state does not allow this operation",
+  9030: "the device does not allow downgrades",
   9031: "the version is missing",
-  9032: "this version is installed already",
+  9032: "this version is already installed",
 };
 
-/** The meaning of a faultCode and its faultString. */
+/** Describes a faultCode and its faultString. */
 export function fault(code: string, text = ""): Fault {
-  // The SCL itself has ended the command, and says why.
+  // The SCL itself terminated the command, and the text gives the reason.
   if (/^(outcome unknown|cancelled)/.test(text)) return { words: text, code };
-  // So has the edge for a code of CoAP, or the Update Result of LwM2M.
+  // For a CoAP code or an LwM2M Update Result, the edge has already written a description.
   if (text && /^\d(\.\d\d)?$/.test(code)) return { words: text, code };
-  return { words: faults[code] ?? "the device reports a fault", code: [code, text].filter(Boolean).join(" ") };
+  return { words: faults[code] ?? "the device reported a fault", code: [code, text].filter(Boolean).join(" ") };
 }
 
 export function execution(path: string, attributes: Attributes, { name, cmdType }: Pick<Execution, "name" | "cmdType">): Execution {
@@ -79,15 +79,15 @@ export function execution(path: string, attributes: Attributes, { name, cmdType 
 
 export const transfers = ({ cmdType }: Pick<Execution, "cmdType">) => /LOAD$/.test(cmdType);
 
-/** Why a command has not ended yet. `address`: where its device can be woken. `failure`: why that failed. */
+/** Explains why a command is pending. `address` is the device's wake-up address, and `failure` the last failed wake-up. */
 export function reason(one: Execution, all: Execution[], address: unknown, failure?: WakeFailure): string {
-  if (one.status === "CANCELLING") return "It is withdrawn when the device next reports.";
-  if (one.status === "STARTED") return "The device has it and has not reported the end yet.";
+  if (one.status === "CANCELLING") return "The command will be canceled when the device next connects.";
+  if (one.status === "STARTED") return "The device has received the command but has not reported a result yet.";
   const isBefore = (other: Execution) => other.status !== "FINISHED" && other.created < one.created;
-  if (transfers(one) && all.some(other => transfers(other) && isBefore(other))) return "An earlier transfer has to end first.";
-  if (isLwM2m(address)) return "It waits for the next message of the device.";
-  if (failure) return "The device could not be woken: it gets the command when it next reports by itself.";
+  if (transfers(one) && all.some(other => transfers(other) && isBefore(other))) return "Waiting for an earlier transfer to finish.";
+  if (isLwM2m(address)) return "Waiting for the device's next message.";
+  if (failure) return "The wake-up failed. The device will receive the command when it next connects.";
   return address
-    ? "The device was asked to report. If it cannot be reached, it gets the command when it next reports by itself."
-    : "The device cannot be woken: it gets the command when it next reports by itself.";
+    ? "A connection request was sent. If the device is unreachable, it will receive the command when it next connects."
+    : "The device cannot be woken. It will receive the command when it next connects.";
 }

@@ -1,4 +1,4 @@
-/** Devices of LwM2M: what the management object `registration` says (docs/coap.md). */
+/** The `registration` management object of an LwM2M device (docs/lwm2m.md). */
 import type { Resource } from "./resource";
 
 const NAMESPACE = "urn:banyan:lwm2m";
@@ -14,7 +14,7 @@ export interface Registration {
   lastContact: string;
 }
 
-/** True for the remTriggerAddr of such a device. It stays when the registration ends. */
+/** True for the remTriggerAddr of an LwM2M device. The address outlives the registration. */
 export const isLwM2m = (address: unknown) => String(address).startsWith("lwm2m:");
 
 export function registration(objects: Resource[]): Registration | undefined {

@@ -62,8 +62,8 @@ export function Trouble({ error, stale }: { error?: Refused; stale?: boolean }) 
   if (!error) return null;
   return (
     <p class="notice bad" role="alert">
-      <strong>{error.status || "No answer"}</strong> {error.message}
-      {stale && ". What is shown is older."}
+      <strong>{error.status || "No response"}</strong> {error.message}
+      {stale && ". The data shown may be out of date."}
     </p>
   );
 }

@@ -1,4 +1,4 @@
-/** The change that would allow a refused request, ready to be looked at and sent. */
+/** Prepares the accessRight change that would allow a denied request, for the user to review and send. */
 import { useState } from "preact/hooks";
 import { type Refused, type Session, scl as send } from "./api";
 import { said } from "./asking";
@@ -24,10 +24,10 @@ const permission = (id: string, flag: string[], holderRef: string[]): Permission
 
 const last = (path: string) => path.slice(path.lastIndexOf("/") + 1);
 
-/** Types that name an accessRight, by the collections that they stand in. */
+/** Collections whose members have an accessRightID. */
 const governed = new Set(["scls", "applications", "containers", "subcontainers", "groups"]);
 
-/** The resource whose accessRightID counts for `target`; `undefined`: none that can be changed. */
+/** Returns the resource whose accessRightID governs `target`, or `undefined` if there is none that can be changed. */
 export function owner(target: string, scl: Scl): string | undefined {
   const ours = local(target, scl);
   const names = ours?.slice(scl.base.length).split("/").slice(1) ?? [];
@@ -36,7 +36,7 @@ export function owner(target: string, scl: Scl): string | undefined {
   return depth ? [scl.base, ...names.slice(0, depth)].join("/") : undefined;
 }
 
-/** What the sentences of an explanation say about the right that decided. */
+/** Parses the deciding accessRight from an explanation. The patterns match sentences in model/src/decide/access/explain.rs. */
 export function decision(because: string[]) {
   const found = (pattern: RegExp) => because.map(line => pattern.exec(line)?.[1]).find(Boolean);
   const flag = found(/no permission gives it (\w+)/) ?? found(/the flag (\w+) is needed/);
@@ -73,14 +73,14 @@ export function Remedy({ from, target, because, scl }: { from: string; target: s
     return (
       <p class="remedy">
         <button type="button" onClick={() => change(governs, add)}>
-          Allow it in the accessRight {decoded(last(governs))}
+          Add a permission to accessRight {decoded(last(governs))}
         </button>
         <Trouble error={error} />
       </p>
     );
   }
   if (!owners || !place) return null;
-  // A new right takes the place of the default one, so it has to let in those whom that one did.
+  // A new accessRight replaces the default one, so it must grant access to the same owners.
   const [id, rights] = [`for-${last(place)}`, `${applicationOf(place, scl)}/accessRights`];
   const owning = owners.length ? [permission("owner", ALL, owners)] : [];
   const accessRight = { id, permissions: { permission: [...owning, allowed] }, selfPermissions: { permission: owning } };
@@ -88,17 +88,17 @@ export function Remedy({ from, target, because, scl }: { from: string; target: s
   return (
     <p class="remedy">
       <a class="button" href={to("request", rights, { method: "POST", from: scl.base, body })}>
-        1. Make an accessRight that allows it
+        1. Create an accessRight that allows this
       </a>
       <button type="button" onClick={() => change(place, () => ({ accessRightID: `${rights}/${id}` }))}>
-        2. Use it for {decoded(last(place))}
+        2. Assign it to {decoded(last(place))}
       </button>
       <Trouble error={error} />
     </p>
   );
 }
 
-/** The application or scl that a resource belongs to, else the sclBase. */
+/** Returns the application or scl that a resource belongs to, or otherwise the sclBase. */
 function applicationOf(path: string, scl: Scl): string {
   const [collection, name] = path.slice(scl.base.length).split("/").slice(1);
   return collection === "applications" || collection === "scls" ? `${scl.base}/${collection}/${name}` : scl.base;

@@ -1,4 +1,4 @@
-/** Requests of the last hour at all edges, and the edges themselves. */
+/** Traffic plots for the last hour across all edges, and the table of edges. */
 import { type Edge, type Minute, ask } from "./api";
 import { useLive } from "./live";
 import { Table, count, span } from "./parts";
@@ -7,7 +7,7 @@ import { Plot, type Points } from "./plot";
 /** Edges report every ten seconds. */
 const EVERY = 5000;
 const MINUTE = 60_000;
-/** Minutes that count as now for failed requests. */
+/** Number of recent minutes over which the failure rate is computed. */
 const RECENT = 5;
 
 export const useEdges = () => useLive(async signal => (await ask<{ edges: Edge[] }>("edges", { signal })).edges, EVERY, "edges");
@@ -18,12 +18,12 @@ interface Sum {
   perSecond: number;
   requests: number;
   failed: number;
-  /** Of the slowest edge, in milliseconds; `undefined`: nothing was answered. */
+  /** Latency of the slowest edge, in milliseconds; `undefined` if there were no responses. */
   median?: number;
   p99?: number;
 }
 
-/** The minutes of all edges, in the order of time. */
+/** Aggregates the per-minute statistics of all edges, in chronological order. */
 export function sums(edges: Edge[]): Sum[] {
   const found = new Map<number, Sum>();
   for (const minute of edges.flatMap(edge => edge.minutes)) {
@@ -41,7 +41,7 @@ export function sums(edges: Edge[]): Sum[] {
 const perSecond = (minute?: Minute) => (minute?.counted_ms ? (minute.requests * 1000) / minute.counted_ms : 0);
 const slower = (known: number | undefined, us: number | null) => (us === null ? known : Math.max(known ?? 0, us / 1000));
 
-/** Share of the requests of the last minutes that failed, in per cent. */
+/** Returns the percentage of recent requests that failed. */
 export function failing(all: Sum[]): number {
   const recent = all.slice(-RECENT);
   const requests = recent.reduce((sum, minute) => sum + minute.requests, 0);
@@ -50,9 +50,9 @@ export function failing(all: Sum[]): number {
 
 export function Traffic({ all }: { all: Sum[] }) {
   const plots: [string, Points][] = [
-    ["Requests a second", all.map(({ at, perSecond }) => [at, perSecond])],
-    ["99 of 100 answers within, ms", all.flatMap(({ at, p99 }): Points => (p99 === undefined ? [] : [[at, p99]]))],
-    ["Failed requests a minute", all.map(({ at, failed }) => [at, failed])],
+    ["Requests per second", all.map(({ at, perSecond }) => [at, perSecond])],
+    ["p99 latency (ms)", all.flatMap(({ at, p99 }): Points => (p99 === undefined ? [] : [[at, p99]]))],
+    ["Failed requests per minute", all.map(({ at, failed }) => [at, failed])],
   ];
   return (
     <div class="plots">
@@ -61,7 +61,7 @@ export function Traffic({ all }: { all: Sum[] }) {
   );
 }
 
-/** `answering`: nodes that answer, of all `nodes`. */
+/** The table of edges. `answering` is the number of responsive nodes, and `nodes` the total. */
 export function Edges({ edges, nodes, answering }: { edges: Edge[]; nodes: number; answering: number }) {
   const newest = ({ minutes }: Edge) => minutes.at(-1);
   return (
@@ -69,25 +69,25 @@ export function Edges({ edges, nodes, answering }: { edges: Edge[]; nodes: numbe
       label="Edges"
       id={({ edge }) => edge}
       rows={edges}
-      none="No edge reports. Those of older releases do not, nor those whose egress.slots is 0."
+      none="No edges are reporting. Edges of older releases and edges with egress.slots = 0 do not report."
       mark={edge => (edge.members < answering ? "bad" : undefined)}
       columns={[
         { name: "Host", of: ({ host, edge }) => <code>{host || edge}</code> },
-        { name: "Listens", of: ({ listen }) => <code>{listen || "–"}</code>, long: true },
+        { name: "Address", of: ({ listen }) => <code>{listen || "–"}</code>, long: true },
         { name: "Nodes", of: ({ members }) => `${members} of ${nodes}`, figure: true },
         { name: "Connections", of: ({ connections }) => count(connections), figure: true },
         { name: "Requests/s", of: edge => rate(perSecond(newest(edge))), figure: true },
         { name: "Failed", of: edge => count(newest(edge)?.failed ?? 0), figure: true, extra: true },
         { name: "Median", of: edge => milliseconds(newest(edge)?.median_us), figure: true, extra: true },
-        { name: "99 %", of: edge => milliseconds(newest(edge)?.p99_us), figure: true },
-        { name: "Up", of: ({ up_ms }) => span(up_ms), figure: true, extra: true },
+        { name: "p99", of: edge => milliseconds(newest(edge)?.p99_us), figure: true },
+        { name: "Uptime", of: ({ up_ms }) => span(up_ms), figure: true, extra: true },
         { name: "Release", of: ({ release }) => release || "–", extra: true },
       ]}
     />
   );
 }
 
-/** Two digits, and whole numbers from a hundred on. */
+/** Formats a latency with two significant digits, or as a whole number from 100 ms. */
 function milliseconds(us: number | null | undefined): string {
   if (us == null) return "–";
   const ms = us / 1000;

@@ -61,13 +61,13 @@ export function Values({ path, as }: { path: string; as: string }) {
       </div>
       {newest && (
         <Table
-          label="Newest instances"
+          label="Latest instances"
           plain
           id={({ id }) => id}
           rows={within.slice(-LISTED).reverse()}
           columns={[
             { name: "Created", of: ({ at }) => <time>{clock(at)}</time> },
-            { name: "Content", of: ({ text }) => <code>{text?.slice(0, 200) ?? "octets"}</code>, long: true },
+            { name: "Content", of: ({ text }) => <code>{text?.slice(0, 200) ?? "(binary)"}</code>, long: true },
             { name: "Type", of: ({ type }) => type, extra: true },
             { name: "Size", of: ({ size }) => bytes(size), figure: true, extra: true },
             { name: "Instance", of: ({ id }) => <code>{id}</code>, extra: true },

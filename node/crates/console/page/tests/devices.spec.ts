@@ -1,4 +1,4 @@
-/** Managed devices and campaigns. No device is there, so what devices report is put into the answers. */
+/** Managed devices and campaigns. There is no real device, so the tests inject device reports into the responses. */
 import type { Page } from "@playwright/test";
 import type { WakeFailure } from "../src/api";
 import { send } from "./cluster";
@@ -11,11 +11,11 @@ async function made(path: string, body: unknown) {
   expect(await send("POST", path, body, SCL), path).toBe(201);
 }
 
-/** Registers an SCL that nobody has to reach. Two cannot have the same link. */
+/** Registers an SCL that need not be reachable. Links must be unique. */
 const registered = (sclId: string) =>
   made("/m2m/scls", { scl: { sclId, link: `${process.env.SILENT}/${sclId}`, mgmtProtocolType: "BBF_TR069", sclType: "GSCL" } });
 
-/** Creates what an edge writes when a device reports for the first time. */
+/** Creates the resources that an edge writes when a device connects for the first time. */
 async function device(name: string, commands: object = { reboot: "REBOOT", reset: "RESET", download: "DOWNLOAD" }) {
   const at = `/m2m/scls/${name}/mgmtObjs`;
   await registered(name);
@@ -27,7 +27,7 @@ async function device(name: string, commands: object = { reboot: "REBOOT", reset
   return at;
 }
 
-/** Ends the executions of a command in what the page is told. */
+/** Marks a command's executions as finished in the responses to the page. */
 async function ended(page: Page, command: string, results: Record<string, string>) {
   await page.route(`**/scl${command}/execInstances/*`, async route => {
     const answer = await (await route.fetch()).json();
@@ -37,7 +37,7 @@ async function ended(page: Page, command: string, results: Record<string, string
   });
 }
 
-test("a device is restarted and updated, and says why it failed", async ({ page }) => {
+test("a device is restarted and updated, and a failure shows its reason", async ({ page }) => {
   const at = await device("box-7");
   let wake_failures: WakeFailure[] = [];
   await page.route("**/api/edges", async route => {
@@ -48,7 +48,7 @@ test("a device is restarted and updated, and says why it failed", async ({ page 
   await open(page, "/tree/m2m/scls/box-7");
   await page.getByRole("link", { name: "Device", exact: true }).click();
   await expect(page.getByText("ACME")).toBeVisible();
-  await expect(page.getByText("It cannot be woken")).toBeVisible();
+  await expect(page.getByText("Commands are delivered when the device next connects")).toBeVisible();
 
   page.once("dialog", dialog => dialog.accept());
   await page.getByRole("button", { name: "Restart" }).click();
@@ -60,26 +60,26 @@ test("a device is restarted and updated, and says why it failed", async ({ page 
   await download("http://files.example.com/firmware-2.0");
   await expect(commands.getByRole("row", { name: /download/ })).toHaveCount(1);
   await download("http://files.example.com/firmware-2.1");
-  await expect(commands.getByRole("row", { name: /download/ }).first()).toContainText("An earlier transfer has to end first.");
+  await expect(commands.getByRole("row", { name: /download/ }).first()).toContainText("Waiting for an earlier transfer to finish.");
   expect(await send("PUT", "/m2m/scls/box-7/remTriggerAddr", { remTriggerAddr: `${process.env.SILENT}/wake` }, SCL)).toBe(200);
-  await expect(commands.getByRole("row", { name: /reboot/ })).toContainText("The device was asked to report.");
+  await expect(commands.getByRole("row", { name: /reboot/ })).toContainText("A connection request was sent.");
   wake_failures = [{ device: "box-7", at_ms: Date.now(), why: "the device refuses the credentials" }];
   await expect(page.getByText("the device refuses the credentials")).toBeVisible();
-  await expect(commands.getByRole("row", { name: /reboot/ })).toContainText("The device could not be woken");
-  await commands.getByRole("row", { name: /reboot/ }).getByRole("button", { name: "Withdraw" }).click();
-  await expect(commands.getByRole("row", { name: /reboot/ })).toContainText("withdrawn");
+  await expect(commands.getByRole("row", { name: /reboot/ })).toContainText("The wake-up failed.");
+  await commands.getByRole("row", { name: /reboot/ }).getByRole("button", { name: "Cancel" }).click();
+  await expect(commands.getByRole("row", { name: /reboot/ })).toContainText("canceling");
 
   await ended(page, `${at}/download`, { faultCode: "9016", faultString: "404 Not Found", sentTime: new Date().toISOString() });
-  await expect(commands.getByRole("row", { name: /download/ }).first()).toContainText("the file server does not give the device this file 9016 404 Not Found");
+  await expect(commands.getByRole("row", { name: /download/ }).first()).toContainText("the device cannot access the file on the file server 9016 404 Not Found");
   await pictures(page, "device");
   await page.unrouteAll({ behavior: "wait" });
 });
 
-test("an scl without a device says so", async ({ page }) => {
+test("an scl that is not a managed device shows a notice", async ({ page }) => {
   await registered("plain");
   await open(page, "/devices");
   await page.getByRole("link", { name: "plain" }).click();
-  await expect(page.getByText("This is no managed device")).toBeVisible();
+  await expect(page.getByText("This is not a managed device")).toBeVisible();
   await expect(page.getByRole("button", { name: "Restart" })).toHaveCount(0);
 });
 
@@ -92,22 +92,22 @@ test("a campaign is paused and resumed, and names the devices that failed", asyn
   const body = page.getByLabel("Body");
   await body.fill((await body.inputValue()).replace("1 10 100", "100"));
   await page.getByRole("button", { name: "Send" }).click();
-  await expect(page.getByRole("region", { name: "Answer" })).toContainText("201 Created");
+  await expect(page.getByRole("region", { name: "Response" })).toContainText("201 Created");
   await open(page, "/devices");
   await page.getByRole("table", { name: "Campaigns" }).getByRole("link", { name: "firmware-2" }).click();
 
   const status = page.getByRole("status");
-  await expect(page.getByRole("img", { name: "Of 2 devices: 0 succeeded, 1 failed, 1 running" })).toBeVisible();
-  await expect(page.getByRole("table", { name: "Newest failures" }).getByRole("row", { name: /bare/ })).toContainText("it has no such command");
+  await expect(page.getByRole("img", { name: "2 devices: 0 succeeded, 1 failed, 1 running" })).toBeVisible();
+  await expect(page.getByRole("table", { name: "Recent failures" }).getByRole("row", { name: /bare/ })).toContainText("the device has no such command");
   await page.getByRole("button", { name: "Pause" }).click();
-  await expect(status).toContainText("Paused: no further device gets the command.");
-  await expect(page.getByRole("img", { name: "Of 2 devices: 0 succeeded, 1 failed, 0 running" })).toBeVisible();
+  await expect(status).toContainText("Paused: no more devices will receive the command.");
+  await expect(page.getByRole("img", { name: "2 devices: 0 succeeded, 1 failed, 0 running" })).toBeVisible();
   await expect(page.getByText("url=http://files.example.com/firmware-2.0")).toBeVisible();
   await page.getByRole("button", { name: "Resume" }).click();
   await expect(status).not.toContainText("Paused");
 });
 
-test("a large campaign says how far it is, and why it ended", async ({ page }) => {
+test("a large campaign shows its progress and why it stopped", async ({ page }) => {
   const elements = (texts: object) => Object.fromEntries(Object.entries(texts).map(([name, text]) => [`{urn:banyan:campaign}${name}`, text]));
   const told = async (texts: object) => {
     const json = { parameters: { id: "progress", lastModifiedTime: new Date().toISOString(), ...elements(texts) } };
@@ -123,12 +123,12 @@ test("a large campaign says how far it is, and why it ended", async ({ page }) =
   await made("/m2m/scls/mgmtObjs", { mgmtObj: { id: "firmware-3", moID: "campaign", searchStrings: { searchString: ["banyan:campaign"] }, ...elements(wished) } });
   const status = page.getByRole("status");
   await open(page, "/devices/m2m/scls/mgmtObjs/firmware-3");
-  await expect(status).toContainText("It does not go on: /m2m/groups/routers is no group that the campaign's creator may read.");
+  await expect(status).toContainText("Stuck: /m2m/groups/routers is no group that the campaign's creator may read.");
 
   const failure = ["/m2m/scls/box-19: 9015 timeout", "/m2m/scls/box-4: 9002 outcome unknown: the device did not report it in time"];
   const numbers = { devices: "12000", begun: "1200", succeeded: "1103", failed: "2", failure };
   await told(numbers);
-  await expect(status).toContainText("The next stage begins when the first 1,200 devices have ended. Devices get the command between 01:00-05:00 UTC only.");
+  await expect(status).toContainText("The next stage starts when the first 1,200 devices have finished. The command is only sent during 01:00-05:00 UTC.");
   await expect(page.getByRole("row", { name: /box-19/ })).toContainText("the device cannot reach the file server");
   await pictures(page, "campaign");
   await told({ ...numbers, failed: "97", end: "stopped" });
@@ -140,7 +140,7 @@ test("a large campaign says how far it is, and why it ended", async ({ page }) =
   await page.unrouteAll({ behavior: "wait" });
 });
 
-test("who only reads gets no buttons", async ({ page }) => {
+test("a read-only user sees no command buttons", async ({ page }) => {
   await device("box-9");
   await page.route("**/api/session", async route => {
     const answer = await route.fetch();
@@ -148,7 +148,7 @@ test("who only reads gets no buttons", async ({ page }) => {
   });
   await page.reload();
   await open(page, "/devices/m2m/scls/box-9");
-  await expect(page.getByText("It was not told to do anything.")).toBeVisible();
+  await expect(page.getByText("No commands yet.")).toBeVisible();
   await expect(page.getByRole("main").getByRole("button", { name: /Restart|Download/ })).toHaveCount(0);
   await page.unrouteAll({ behavior: "wait" });
 });

@@ -1,4 +1,4 @@
-/** A cluster of 1,000 nodes and 100,000 shards. The edge orders and cuts the lists; its own tests check that (`overview/tests.rs`). */
+/** A cluster of 1,000 nodes and 100,000 shards. The edge sorts and paginates the lists; its own tests check that (`overview/tests.rs`). */
 import type { Group, Member, Overview, Page, Replica } from "../src/api";
 import { open, pictures } from "./look";
 import { expect, test } from "./sign-in";
@@ -6,7 +6,7 @@ import { expect, test } from "./sign-in";
 const NODES = 1000;
 const SHARDS = 100_000;
 const ROWS = 25;
-/** The first nodes do not answer, and the first shards have no leader. */
+/** The first nodes are unresponsive, and the first shards have no leader. */
 const SILENT = 7;
 const LEADERLESS = 6;
 
@@ -64,24 +64,24 @@ test("a large cluster is shown page by page", async ({ page }) => {
   await page.reload();
   const nodes = page.getByRole("table", { name: "Nodes" }).locator("tbody tr");
   const groups = page.getByRole("table", { name: "Groups" }).locator("tbody tr");
-  await expect(page.getByRole("status")).toContainText(/7 nodes do not answer: .*:7000 and 2 more\./);
+  await expect(page.getByRole("status")).toContainText(/7 nodes are not responding: .*:7000 and 2 more\./);
   await expect(page.getByRole("status")).toContainText("shard 4 and 1 more.");
   await expect(nodes).toHaveCount(ROWS);
   await expect(groups).toHaveCount(ROWS);
   await expect(groups.first().getByRole("link")).toHaveText(["banyan-node-0", "banyan-node-1", "banyan-node-2"]);
   await pictures(page, "cluster-large");
 
-  const pages = page.getByRole("group", { name: "Pages of groups" });
+  const pages = page.getByRole("group", { name: "Group pages" });
   await expect(pages.getByRole("button", { name: "Previous" })).toBeDisabled();
   await pages.getByRole("button", { name: "Last" }).click();
   await expect(pages).toContainText("Page 4,000 of 4,000");
-  await page.getByRole("group", { name: "Pages of nodes" }).getByRole("button", { name: "Next" }).click();
+  await page.getByRole("group", { name: "Node pages" }).getByRole("button", { name: "Next" }).click();
   await expect(nodes.first()).toContainText(address(25));
   await page.reload();
   await expect(nodes.first()).toContainText(address(25));
   await expect(groups.last()).toContainText("shard 99999");
 
-  // Another search begins at the first page.
+  // A new search starts on the first page.
   const searched = page.waitForRequest("**/api/overview?find=node-7&nodes=&groups=");
   await page.getByRole("searchbox", { name: "Find" }).pressSequentially("node-7");
   await searched;
@@ -91,14 +91,14 @@ test("a large cluster is shown page by page", async ({ page }) => {
   await page.unrouteAll({ behavior: "wait" });
 });
 
-test("the edge finds a group, and takes a page that there is not for the last one", async ({ page }) => {
+test("the edge finds a group, and clamps an out-of-range page number to the last page", async ({ page }) => {
   await open(page, "/cluster?find=directory&groups=99");
   await expect(page.getByRole("table", { name: "Groups" }).getByRole("rowheader")).toHaveText(["directory"]);
-  await expect(page.getByText("None like that.")).toBeVisible();
-  await expect(page.getByRole("status")).toContainText("3 nodes answer");
+  await expect(page.getByText("No matches.")).toBeVisible();
+  await expect(page.getByRole("status")).toContainText("3 nodes are responding");
 });
 
-test("of many edges those that miss nodes come first", async ({ page }) => {
+test("edges that are not connected to all nodes are listed first", async ({ page }) => {
   await page.route("**/api/edges", async route => {
     const [real] = (await (await route.fetch()).json()).edges;
     const edge = (index: number) => ({ ...real, edge: `${index}`, host: `edge-${index}`, members: index === 99 ? 1 : 3 });
@@ -108,7 +108,7 @@ test("of many edges those that miss nodes come first", async ({ page }) => {
   const edges = page.getByRole("table", { name: "Edges" }).locator("tbody tr");
   await expect(edges).toHaveCount(ROWS);
   await expect(edges.first()).toContainText("edge-99");
-  await page.getByRole("group", { name: "Pages of edges" }).getByRole("button", { name: "Last" }).click();
+  await page.getByRole("group", { name: "Edge pages" }).getByRole("button", { name: "Last" }).click();
   await expect(edges.last()).toContainText("edge-98");
   await page.unrouteAll({ behavior: "wait" });
 });

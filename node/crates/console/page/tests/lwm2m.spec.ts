@@ -1,4 +1,4 @@
-/** A device of LwM2M that registers by CoAP, says that ACME has made it, and refuses everything else. */
+/** A fake LwM2M device that registers over CoAP, reports ACME as its manufacturer, and rejects all other requests. */
 import { createSocket } from "node:dgram";
 import { open, pictures } from "./look";
 import { expect, test } from "./sign-in";
@@ -8,7 +8,7 @@ const [GET, POST, DELETE, CONTENT, NOT_ALLOWED] = [1, 2, 4, 0x45, 0x85];
 const [URI_PATH, CONTENT_FORMAT, URI_QUERY, PAYLOAD] = [11, 12, 15, 0xff];
 const SENML_JSON = 110;
 
-/** An option of at most 12 octets, whose number is `step` above that of the one before. */
+/** Encodes an option of at most 12 bytes; `step` is the delta from the previous option number. */
 const option = (step: number, text: string) => [(step << 4) | text.length, ...Buffer.from(text, "latin1")];
 const payload = (text: string) => [PAYLOAD, ...Buffer.from(text)];
 
@@ -22,7 +22,7 @@ function reply(message: Buffer): number[] {
   return [ACKNOWLEDGEMENT | tokenLength, CONTENT, ...idAndToken, ...format, ...payload('[{"n":"/3/0/0","vs":"ACME"}]')];
 }
 
-test("a device of LwM2M shows its registration, and why a command fails or waits", async ({ page }) => {
+test("an LwM2M device shows its registration, and why a command failed or is pending", async ({ page }) => {
   const device = createSocket("udp4").bind(0, "127.0.0.1");
   const send = (octets: number[]) => device.send(Buffer.from(octets), Number(process.env.COAP), "127.0.0.1");
   device.on("message", message => (message.readUInt8(0) & 0xf0) === CONFIRMABLE && send(reply(message)));
@@ -34,7 +34,7 @@ test("a device of LwM2M shows its registration, and why a command fails or waits
   await expect(main.getByText("ACME")).toBeVisible({ timeout: 15_000 });
   await expect(main).toContainText("1.1, registered as meter-7");
   await expect(main).toContainText(`from 127.0.0.1:${device.address().port}`);
-  await expect(main).toContainText("it is in queue mode");
+  await expect(main).toContainText("(queue mode)");
   page.on("dialog", dialog => dialog.accept());
   const restart = page.getByRole("button", { name: "Restart" });
   const commands = page.getByRole("table", { name: "Commands" });
@@ -45,6 +45,6 @@ test("a device of LwM2M shows its registration, and why a command fails or waits
   send([CONFIRMABLE, DELETE, 0, 2, ...option(URI_PATH, "rd"), ...option(0, "meter-7")]);
   await expect(main).toContainText("not registered", { timeout: 15_000 });
   await restart.click();
-  await expect(commands).toContainText("It waits for the next message of the device.");
+  await expect(commands).toContainText("Waiting for the device's next message.");
   device.close();
 });

@@ -73,6 +73,6 @@ test("a stage ends where the SCL ends it", () => {
 
 test("a fault is told in plain words, and what the SCL says stays", () => {
   expect(fault("9015", "timeout")).toEqual({ words: "the device cannot reach the file server", code: "9015 timeout" });
-  expect(fault("9899", "")).toEqual({ words: "the device reports a fault", code: "9899" });
+  expect(fault("9899", "")).toEqual({ words: "the device reported a fault", code: "9899" });
   expect(fault("9001", "cancelled before it was sent")).toEqual({ words: "cancelled before it was sent", code: "9001" });
 });

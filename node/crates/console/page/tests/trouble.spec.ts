@@ -22,11 +22,11 @@ test("a silent node, a shard without a leader and one that moves catch the eye",
     await route.fulfill({ json: cluster });
   });
   await page.reload();
-  await expect(page.getByRole("status")).toContainText("1 node does not answer");
+  await expect(page.getByRole("status")).toContainText("1 node is not responding");
   await expect(page.getByRole("status")).toContainText("is not ready: the disk is nearly full");
-  await expect(page.getByRole("status")).toContainText("Without a leader: shard");
+  await expect(page.getByRole("status")).toContainText("No leader: shard");
   await expect(page.getByRole("table", { name: "Nodes" }).getByText(/^[0-9a-f]{16}$/)).toHaveCount(3);
-  await expect(page.getByRole("row", { name: /leaderless/ }).getByRole("img", { name: "has no leader" })).toHaveCount(2);
+  await expect(page.getByRole("row", { name: /leaderless/ }).getByRole("img", { name: "no leader" })).toHaveCount(2);
   await expect(page.getByRole("img", { name: "Learner, 12,345 entries behind" })).toBeVisible();
   for (const colorScheme of ["light", "dark"] as const) {
     await page.emulateMedia({ colorScheme, reducedMotion: "reduce" });
@@ -39,7 +39,7 @@ test("a silent node, a shard without a leader and one that moves catch the eye",
 test("an edge that is gone is told, and found again", async ({ page }) => {
   await expect(page.getByRole("table", { name: "Nodes" })).toBeVisible();
   await page.route("**/api/**", route => route.abort());
-  await expect(page.getByRole("alert")).toContainText("the edge does not answer");
+  await expect(page.getByRole("alert")).toContainText("the edge is not responding");
   await expect(page.getByRole("table", { name: "Nodes" })).toBeVisible();
   await page.unroute("**/api/**");
   await expect(page.getByRole("alert")).toHaveCount(0);
@@ -69,7 +69,7 @@ test("who is signed out has to sign in again, and comes back to the same view", 
   await page.getByLabel("Name").fill("dev");
   await page.getByLabel("Password").fill("not the password");
   await page.keyboard.press("Enter");
-  await expect(page.getByRole("alert")).toContainText("name or password is wrong");
+  await expect(page.getByRole("alert")).toContainText("incorrect name or password");
   await page.getByLabel("Password").fill(process.env.PASSWORD!);
   await page.keyboard.press("Enter");
   await expect(page.getByRole("heading", { name: "Store and forward" })).toBeVisible();

@@ -12,7 +12,7 @@ test("the cluster with its nodes and groups", async ({ page }) => {
   const groups = page.getByRole("table", { name: "Groups" });
   await expect(groups.getByRole("rowheader", { name: "directory" })).toBeVisible();
   await expect(groups.getByRole("img", { name: /^Leader/ }).first()).toBeVisible();
-  await expect(page.getByRole("status")).toContainText("All is well.");
+  await expect(page.getByRole("status")).toContainText("The cluster is healthy.");
   await expect(page.getByRole("table", { name: "Edges" }).locator("tbody tr")).toContainText(["3 of 3"]);
   await pictures(page, "cluster");
 });
@@ -38,14 +38,14 @@ test("the requests of the last hour, with a gap where no edge reported", async (
     await route.fulfill({ json: { edges: [edges[0]!, other] } });
   });
   await page.reload();
-  const requests = page.getByRole("img", { name: "Requests a second in the last hour" });
+  const requests = page.getByRole("img", { name: "Requests per second in the last hour" });
   await expect(requests.locator("polyline")).toHaveCount(2);
-  await expect(page.getByRole("status")).toContainText("All is well.");
+  await expect(page.getByRole("status")).toContainText("The cluster is healthy.");
   await pictures(page, "cluster-traffic");
   failed = 2000;
   await page.reload();
-  await expect(page.getByRole("status")).toContainText("% of the requests of the last five minutes failed.");
-  await expect(page.getByRole("status")).toContainText("The edge edge-1 reaches only 2 of 3 nodes.");
+  await expect(page.getByRole("status")).toContainText("% of requests failed in the last five minutes.");
+  await expect(page.getByRole("status")).toContainText("Edge edge-1 is connected to only 2 of 3 nodes.");
   await page.unrouteAll({ behavior: "wait" });
 });
 
@@ -98,7 +98,7 @@ test("the tree goes by keys", async ({ page }) => {
 
 test("who may not read is told why", async ({ page }) => {
   await open(page, `/tree${DATA}?as=/m2m/applications/heating`);
-  const why = page.getByRole("region", { name: "Why" });
+  const why = page.getByRole("region", { name: "Explanation" });
   await expect(why.getByRole("heading")).toContainText("404");
   await expect(why).toContainText("the default access right lets in");
   await pictures(page, "tree-denied");
@@ -106,7 +106,7 @@ test("who may not read is told why", async ({ page }) => {
 
 test("the change that would allow a refused request is prepared", async ({ page }) => {
   const [lights, reader] = ["/m2m/applications/lighting", "/m2m/applications/heating"];
-  const answer = page.getByRole("region", { name: "Answer" });
+  const answer = page.getByRole("region", { name: "Response" });
   const sent = async () => {
     await page.getByRole("button", { name: "Send" }).click();
     await expect(answer).toContainText(/^20\d/);
@@ -115,17 +115,17 @@ test("the change that would allow a refused request is prepared", async ({ page 
   const denied = `/why${lights}/containers/lamp?from=${reader}&method=`;
   await open(page, `${denied}RETRIEVE`);
   // There is no accessRight yet: one is made, then the container uses it.
-  await page.getByRole("link", { name: "Make an accessRight that allows it" }).click();
+  await page.getByRole("link", { name: "Create an accessRight that allows this" }).click();
   await sent();
   await open(page, `${denied}RETRIEVE`);
-  await page.getByRole("button", { name: "Use it for lamp" }).click();
+  await page.getByRole("button", { name: "Assign it to lamp" }).click();
   await expect(page.getByLabel("Body")).toHaveValue(/for-lamp/);
   await sent();
   expect(await send("GET", `${lights}/containers/lamp`, undefined, reader)).toBe(200);
   expect(await send("GET", `${lights}/containers/lamp`, undefined, lights)).toBe(200);
   // Now there is one, and it gets a permission.
   await open(page, `${denied}DELETE`);
-  await page.getByRole("button", { name: "Allow it in the accessRight for-lamp" }).click();
+  await page.getByRole("button", { name: "Add a permission to accessRight for-lamp" }).click();
   await expect(page.getByLabel("Body")).toHaveValue(/DELETE/);
   await sent();
   expect(await send("DELETE", `${lights}/containers/lamp`, undefined, reader)).toBe(204);
@@ -133,7 +133,7 @@ test("the change that would allow a refused request is prepared", async ({ page 
 
 test("resources are found by their searchStrings", async ({ page }) => {
   await open(page, "/search");
-  const field = page.getByLabel("Part of a name, or searchStrings");
+  const field = page.getByLabel("Partial name or searchStrings");
   await field.fill("reader");
   await page.keyboard.press("Enter");
   await expect(page.getByRole("region", { name: "Names" }).getByRole("link")).toHaveText([METER]);
@@ -142,7 +142,7 @@ test("resources are found by their searchStrings", async ({ page }) => {
   await expect(page.getByRole("region", { name: "Names" }).getByRole("link")).toHaveText([`${METER}/containers/climate`]);
   await field.fill("unit/celsius");
   await page.keyboard.press("Enter");
-  await expect(page.getByRole("region", { name: "Found" }).getByRole("link")).toHaveText([METER, DATA]);
+  await expect(page.getByRole("region", { name: "Discovery results" }).getByRole("link")).toHaveText([METER, DATA]);
   await pictures(page, "search");
 });
 
@@ -168,15 +168,15 @@ test("requests are written down as they come in", async ({ page }) => {
   const lifts = "/m2m/applications/lifts";
   const seen = page.getByRole("list", { name: "Requests" }).getByRole("listitem");
   await open(page, "/recorder?entity=lifts");
-  await expect(page.getByText("Nothing came since")).toBeVisible();
+  await expect(page.getByText("No requests yet")).toBeVisible();
   await send("GET", lifts, undefined, lifts);
   await send("POST", "/m2m/applications", { application: { appId: "lifts" } }, lifts);
   await send("GET", DATA, undefined, lifts);
   await expect(seen).toHaveCount(3);
   await seen.filter({ hasText: "DATA" }).getByRole("button").click();
-  await expect(page.getByRole("region", { name: "Why" })).toContainText("the default access right lets in");
+  await expect(page.getByRole("region", { name: "Explanation" })).toContainText("the default access right lets in");
   await pictures(page, "recorder");
-  await page.getByLabel("Only refused and failed").check();
+  await page.getByLabel("Only rejected and failed").check();
   await expect(seen).toHaveCount(0);
   await send("GET", lifts, undefined, lifts);
   await send("GET", DATA, undefined, lifts);
@@ -185,18 +185,18 @@ test("requests are written down as they come in", async ({ page }) => {
 
 test("why somebody may do something", async ({ page }) => {
   await open(page, "/why");
-  await page.getByLabel("Who asks").fill("/m2m/applications/heating");
-  await page.getByLabel("Of which resource").fill(DATA);
+  await page.getByLabel("Requesting entity").fill("/m2m/applications/heating");
+  await page.getByLabel("Target resource").fill(DATA);
   await page.getByRole("button", { name: "Explain" }).click();
-  await expect(page.getByRole("region", { name: "Why" })).toContainText("STATUS_NOT_FOUND");
+  await expect(page.getByRole("region", { name: "Explanation" })).toContainText("STATUS_NOT_FOUND");
   await expect(page).toHaveURL(/#\/why\/m2m\/.*from=/);
   await pictures(page, "why");
 });
 
 test("a resource is made, changed and deleted in somebody's name", async ({ page }) => {
-  const answer = page.getByRole("region", { name: "Answer" });
+  const answer = page.getByRole("region", { name: "Response" });
   await open(page, `/tree${METER}/containers?as=${METER}`);
-  await page.getByRole("link", { name: "New below" }).click();
+  await page.getByRole("link", { name: "New resource" }).click();
   const body = page.getByLabel("Body");
   await expect(body).toHaveValue(/maxNrOfInstances/);
   await body.fill('{"container": {"id": "made", "maxNrOfInstances": 3}}');
@@ -206,7 +206,7 @@ test("a resource is made, changed and deleted in somebody's name", async ({ page
   await pictures(page, "request");
   await answer.getByRole("link", { name: `${METER}/containers/made` }).click();
 
-  await page.getByRole("link", { name: "Change" }).click();
+  await page.getByRole("link", { name: "Edit" }).click();
   await expect(body).toHaveValue(/"maxNrOfInstances": 3/);
   await body.fill((await body.inputValue()).replace("3", "5"));
   await page.keyboard.press("Control+Enter");
@@ -215,7 +215,7 @@ test("a resource is made, changed and deleted in somebody's name", async ({ page
   await open(page, `/tree${METER}/containers/made?as=${METER}`);
   await expect(page.getByText("5", { exact: true })).toBeVisible();
   await page.getByRole("link", { name: "Delete" }).click();
-  await page.getByRole("button", { name: "Delete it and all below" }).click();
+  await page.getByRole("button", { name: "Delete recursively" }).click();
   await expect(answer).toContainText(/^20\d/);
   expect(await send("GET", `${METER}/containers/made`)).toBe(404);
 });

@@ -1,7 +1,7 @@
 use super::*;
 use banyan_client::cluster::{Replica, named, number};
 
-/// Returns a cluster in which all is well. Shard `n` is on node `n` and the next two.
+/// Returns a healthy cluster. Shard `n` is on node `n` and the next two.
 fn cluster(nodes: u64, shards: u64) -> Cluster {
     let member = |node: u64| Member {
         node: number(node),
@@ -49,7 +49,7 @@ fn column(page: &Value, name: &str) -> Vec<Value> {
 }
 
 #[test]
-fn a_large_cluster_is_a_small_answer_that_begins_with_what_needs_a_hand() {
+fn a_large_cluster_yields_a_small_response_that_lists_problems_first() {
     let mut cluster = cluster(1_000, 100_000);
     cluster.members[700].state = "draining";
     cluster.members[800].not_ready = Some("the disk is nearly full".to_owned());
@@ -70,7 +70,7 @@ fn a_large_cluster_is_a_small_answer_that_begins_with_what_needs_a_hand() {
     assert_eq!(shown["problems"]["leaderless"], json!({ "count": 1, "first": ["shard 90000"] }));
     assert_eq!(shown["addresses"][number(2)], "node-2.peers:7000");
     let octets = shown.to_string().len();
-    assert!(octets < 25_000, "{octets} octets");
+    assert!(octets < 25_000, "{octets} bytes");
 }
 
 #[test]
@@ -98,7 +98,7 @@ fn a_node_is_found_with_its_groups_and_a_group_by_its_name() {
 }
 
 #[test]
-fn rates_are_of_groups_that_had_a_leader_both_times() {
+fn rates_cover_only_groups_that_had_a_leader_in_both_samples() {
     let start = Instant::now();
     let mut first = cluster(3, 3);
     first.groups[2].leader = None;

@@ -1,4 +1,4 @@
-/** One campaign: how far it is, and whom it failed. */
+/** The view of one campaign: its progress and the devices that failed. */
 import type { View } from "../app";
 import { Refused, scl as send } from "../api";
 import { As, Because, find, isRefusal, said, useAs, useChange } from "../asking";
@@ -33,7 +33,7 @@ export function Campaign({ scl, session, route: { path } }: View) {
   const { devices, succeeded, failed, unreached, skipped, running, end, failures } = data.progress;
   const isPaused = element(attributes, "state") === "paused";
   const turn = () => {
-    // An UPDATE without an element removes it, so all of them go back. The eTag guards what somebody else changes meanwhile.
+    // An UPDATE removes the elements that it omits, so send all of them. The eTag guards against concurrent changes.
     const whole = writable(data.resource) as { mgmtObj: Attributes };
     const body = JSON.stringify({ mgmtObj: { ...whole.mgmtObj, ...inState(isPaused ? "running" : "paused") } });
     change({ method: "PUT", path, headers: { "Content-Type": "application/json", "If-Match": data.etag }, body });
@@ -75,14 +75,14 @@ export function Campaign({ scl, session, route: { path } }: View) {
       </dl>
       {!!failures.length && (
         <>
-          <h2>Newest failures</h2>
+          <h2>Recent failures</h2>
           <Table
-            label="Newest failures"
+            label="Recent failures"
             id={failure => failures.indexOf(failure)}
             rows={failures}
             columns={[
               { name: "Device", of: ({ device }) => member(device, scl), long: true },
-              { name: "Why", of: ({ fault }) => <>{fault.words} <small>{fault.code}</small></>, long: true },
+              { name: "Reason", of: ({ fault }) => <>{fault.words} <small>{fault.code}</small></>, long: true },
             ]}
           />
         </>
@@ -93,21 +93,21 @@ export function Campaign({ scl, session, route: { path } }: View) {
   );
 }
 
-/** Hides a password from whoever looks over the shoulder. */
+/** Masks a password, to protect it from onlookers. */
 const hidden = (argument: string) => argument.replace(/^(\s*password\s*=).*/s, "$1 …");
 
 function Settings({ of: attributes, scl }: { of: Attributes; scl: View["scl"] }) {
   const settings = {
     Group: <Path path={element(attributes, "group")} scl={scl} />,
-    Command: element(attributes, "command") || "the members of the group",
-    Arguments: elements(attributes, "argument").map(hidden).join(", ") || "those of the command",
+    Command: element(attributes, "command") || "the group's members",
+    Arguments: elements(attributes, "argument").map(hidden).join(", ") || "the command's own arguments",
     ...(element(attributes, "version") ? { "Target version": element(attributes, "version") } : {}),
     Stages: `${(element(attributes, "stages") || "100").split(/[ ,;]+/).join(", ")} % of the group`,
-    "At once": many(Number(element(attributes, "atOnce") || 50), "device"),
-    "Stops above": `${element(attributes, "stopAbove") || 5} % failures`,
-    Tries: element(attributes, "tries") || "1",
-    "Time for each": many(Number(element(attributes, "minutes") || 60), "minute"),
-    "Time of day": element(attributes, "window") ? `${element(attributes, "window")} UTC` : "any",
+    Concurrency: many(Number(element(attributes, "atOnce") || 50), "device"),
+    "Stop threshold": `${element(attributes, "stopAbove") || 5} % failures`,
+    Attempts: element(attributes, "tries") || "1",
+    "Timeout per device": many(Number(element(attributes, "minutes") || 60), "minute"),
+    "Time window": element(attributes, "window") ? `${element(attributes, "window")} UTC` : "any",
   };
   return (
     <dl class="attributes">
@@ -121,18 +121,18 @@ function Settings({ of: attributes, scl }: { of: Attributes; scl: View["scl"] })
   );
 }
 
-/** A member of the group, which may be a mgmtCmd of the device. */
+/** Links a group member, which may be a device's mgmtCmd, to its device. */
 function member(uri: string, scl: View["scl"]) {
   const path = local(uri, scl)?.replace(/\/mgmtObjs\/.*/, "");
   return path ? <a href={to("devices", path)}>{decoded(uri)}</a> : uri;
 }
 
-/** One word for a campaign. */
+/** Returns the state of a campaign as one word. */
 export function state(campaign: Attributes, { end, why }: Progress): string {
   return end || (why ? "stuck" : element(campaign, "state") || "running");
 }
 
-/** Its end, or why it does not go on. */
+/** Shows the campaign's outcome, or why it is not progressing. */
 function Standing({ campaign, progress }: { campaign: Attributes; progress: Progress }) {
   const { devices, succeeded, failed, running, why } = progress;
   const [stage, window] = [stageEnd(progress, element(campaign, "stages")), element(campaign, "window")];
@@ -140,26 +140,26 @@ function Standing({ campaign, progress }: { campaign: Attributes; progress: Prog
   const now = state(campaign, progress);
   const [kind, text] = {
     finished: [failed ? "" : "good", `Finished: ${count(succeeded)} of ${many(devices, "device")} succeeded.`],
-    stopped: ["bad", `Stopped: ${count(failed)} of ${many(succeeded + failed, "device")} failed. The others do not get the command.`],
-    stuck: ["bad", `It does not go on: ${why}.`],
-    paused: ["", "Paused: no further device gets the command."],
-    running: ["", waits ? `The next stage begins when the first ${many(stage, "device has", "devices have")} ended.` : "Running."],
+    stopped: ["bad", `Stopped: ${count(failed)} of ${many(succeeded + failed, "device")} failed. The remaining devices will not receive the command.`],
+    stuck: ["bad", `Stuck: ${why}.`],
+    paused: ["", "Paused: no more devices will receive the command."],
+    running: ["", waits ? `The next stage starts when the first ${many(stage, "device has", "devices have")} finished.` : "Running."],
   }[now] ?? ["", now];
   return (
     <p class={`notice ${kind}`} role="status">
       {text}
-      {running > 0 && now !== "running" && ` ${many(running, "device still carries", "devices still carry")} it out.`}
-      {window && now === "running" && ` Devices get the command between ${window} UTC only.`}
+      {running > 0 && now !== "running" && ` ${many(running, "device is", "devices are")} still executing the command.`}
+      {window && now === "running" && ` The command is only sent during ${window} UTC.`}
     </p>
   );
 }
 
-/** The shares of devices that succeeded, failed and run. */
+/** Shows the proportions of succeeded, failed and running devices. */
 export function Bar({ of: { devices, succeeded, failed, running } }: { of: Progress }) {
   const parts = { succeeded, failed, running };
   const words = Object.entries(parts).map(([name, number]) => `${count(number)} ${name}`);
   return (
-    <div class="share" role="img" aria-label={`Of ${many(devices, "device")}: ${words.join(", ")}`}>
+    <div class="share" role="img" aria-label={`${many(devices, "device")}: ${words.join(", ")}`}>
       {Object.entries(parts).map(([name, number]) => (
         <span key={name} class={name} style={{ width: `${devices ? (100 * number) / devices : 0}%` }} />
       ))}

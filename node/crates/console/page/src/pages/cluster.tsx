@@ -59,7 +59,7 @@ export function Cluster({ route }: View) {
         <p class="bar">
           <input
             type="search"
-            placeholder="Find a node, a zone or a shard"
+            placeholder="Find a node, zone or shard"
             aria-label="Find"
             value={selection.find}
             onInput={event => go(to("cluster", "", { find: event.currentTarget.value }), true)}
@@ -68,17 +68,17 @@ export function Cluster({ route }: View) {
       )}
 
       <h2>Nodes</h2>
-      <Pages label="Pages of nodes" of={nodes} turn={turn("nodes")} />
-      <Table label="Nodes" id={member => member.node} rows={nodes.rows} columns={COLUMNS} none="None like that." mark={member => (condition(member) === member.state ? undefined : "bad")} />
+      <Pages label="Node pages" of={nodes} turn={turn("nodes")} />
+      <Table label="Nodes" id={member => member.node} rows={nodes.rows} columns={COLUMNS} none="No matches." mark={member => (condition(member) === member.state ? undefined : "bad")} />
 
       <h2>Groups</h2>
-      <Pages label="Pages of groups" of={groups} turn={turn("groups")}>
-        {totals.troubled ? `${count(totals.troubled)} of ${count(totals.groups)} move, lag or lack a replica or a leader; they come first.` : `All ${count(totals.groups)} are well.`}
+      <Pages label="Group pages" of={groups} turn={turn("groups")}>
+        {totals.troubled ? `${count(totals.troubled)} of ${count(totals.groups)} are moving, lagging, or missing a replica or leader. They are listed first.` : `All ${count(totals.groups)} are healthy.`}
       </Pages>
-      {groups.rows.length ? <Groups data={data} /> : <p class="none">None like that.</p>}
+      {groups.rows.length ? <Groups data={data} /> : <p class="none">No matches.</p>}
 
       <h2>Edges</h2>
-      {shownEdges && <Pages label="Pages of edges" of={shownEdges} turn={turn("edges")} />}
+      {shownEdges && <Pages label="Edge pages" of={shownEdges} turn={turn("edges")} />}
       {shownEdges && <Edges edges={shownEdges.rows} nodes={totals.nodes} answering={answering} />}
     </>
   );
@@ -181,8 +181,8 @@ function Groups({ data: { totals, groups, addresses, entries_per_second } }: { d
         </table>
       </div>
       <p class="legend">
-        <Mark replica={replica("Leader")} /> leads <Mark replica={replica("Follower")} /> follows <Mark replica={replica("Learner")} /> is on its way
-        <Mark replica={{ ...replica("Follower"), leaving: true }} /> goes elsewhere <Mark replica={replica("Follower")} leaderless /> has no leader <Mark replica={replica(null)} /> does not answer
+        <Mark replica={replica("Leader")} /> leader <Mark replica={replica("Follower")} /> follower <Mark replica={replica("Learner")} /> learner
+        <Mark replica={{ ...replica("Follower"), leaving: true }} /> leaving <Mark replica={replica("Follower")} leaderless /> no leader <Mark replica={replica(null)} /> unresponsive
       </p>
     </>
   );
@@ -195,18 +195,18 @@ function Health(props: { problems: Overview["problems"]; answering: number; edge
   const unnamed = not_ready.count - not_ready.first.length;
   const apart = edges.filter(edge => edge.members < answering && edge.up_ms > CONNECTED_WITHIN);
   const problems = [
-    silent.count && `${many(silent.count, "node does", "nodes do")} not answer: ${listed(silent)}.`,
+    silent.count && `${many(silent.count, "node is", "nodes are")} not responding: ${listed(silent)}.`,
     ...not_ready.first.map(({ address, why }) => `${address} is not ready: ${why}.`),
     unnamed && `${many(unnamed, "more node is", "more nodes are")} not ready.`,
-    leaderless.count && `Without a leader: ${listed(leaderless)}.`,
-    failing >= FAILING && `${failing.toFixed(1)} % of the requests of the last five minutes failed.`,
-    ...apart.slice(0, NAMED_MAX).map(({ host, edge, members }) => `The edge ${host || edge} reaches only ${members} of ${answering} nodes.`),
-    apart.length > NAMED_MAX && `${many(apart.length - NAMED_MAX, "more edge does", "more edges do")} not reach all nodes.`,
+    leaderless.count && `No leader: ${listed(leaderless)}.`,
+    failing >= FAILING && `${failing.toFixed(1)}% of requests failed in the last five minutes.`,
+    ...apart.slice(0, NAMED_MAX).map(({ host, edge, members }) => `Edge ${host || edge} is connected to only ${members} of ${answering} nodes.`),
+    apart.length > NAMED_MAX && `${many(apart.length - NAMED_MAX, "more edge is", "more edges are")} not connected to all nodes.`,
   ].filter(problem => !!problem);
   if (!problems.length) {
     return (
       <p class="notice good" role="status">
-        <strong>All is well.</strong> {`${many(answering, "node answers", "nodes answer")}, and every shard has a leader.`}
+        <strong>The cluster is healthy.</strong> {`${many(answering, "node is", "nodes are")} responding, and every shard has a leader.`}
       </p>
     );
   }
@@ -227,8 +227,8 @@ const COLUMNS: Column<Member>[] = [
   { name: "Node", of: member => <code>{member.node}</code> },
   { name: "Address", of: member => <code>{member.address}</code>, long: true },
   { name: "Zone", of: member => member.zone || "–" },
-  { name: "State", of: member => <span class={`state ${condition(member).replace(" ", "-")}`}>{condition(member)}</span> },
-  { name: "Leads", of: member => member.leads, figure: true },
+  { name: "State", of: member => <span class={`state ${condition(member).replace(" ", "-")}`}>{member.answers ? condition(member) : "unresponsive"}</span> },
+  { name: "Leaders", of: member => member.leads, figure: true },
   { name: "Replicas", of: member => `${member.replicas}${member.leaving ? ` + ${member.leaving} leaving` : ""}`, figure: true },
   { name: "On disk", of: member => (member.disk_bytes === null ? "–" : bytes(member.disk_bytes)), figure: true },
   { name: "Free", of: member => (member.free_bytes ? bytes(member.free_bytes) : "–"), figure: true },
@@ -267,7 +267,7 @@ function Mark({ replica, leaderless }: { replica?: Replica; leaderless?: boolean
   if (!replica) return null;
   const { role, lag, leaving } = replica;
   const kind = role === null ? "silent" : leaderless ? "leaderless" : leaving ? "leaving" : role.toLowerCase();
-  const words = role === null ? "does not answer" : `${leaderless ? "has no leader" : role}${leaving ? ", goes elsewhere" : ""}${lag ? `, ${count(lag)} entries behind` : ""}`;
+  const words = role === null ? "unresponsive" : `${leaderless ? "no leader" : role}${leaving ? ", leaving" : ""}${lag ? `, ${count(lag)} entries behind` : ""}`;
   return (
     <span class={`mark ${kind}`} role="img" aria-label={words} title={words}>
       {(lag ?? 0) > BEHIND && <small>{count(lag!)}</small>}

@@ -1,4 +1,4 @@
-/** One managed device: what it is, and what it was told to do. */
+/** The view of one managed device: its description and its commands. */
 import { useRef } from "preact/hooks";
 import type { Edge, WakeFailure } from "../api";
 import type { View } from "../app";
@@ -11,7 +11,7 @@ import { type Resource, children } from "../resource";
 import { to } from "../route";
 import { useEdges } from "../traffic";
 
-/** Executions that are listed, the newest first. */
+/** Maximum number of executions listed, newest first. */
 const LISTED = 20;
 
 interface Found {
@@ -52,7 +52,7 @@ export function Device({ scl, session, route: { path } }: View) {
   );
 }
 
-/** Each edge knows only of its own tries. */
+/** Searches all edges, because each knows only its own wake-up attempts. */
 function latestFailure(name: string, edges: Edge[]): WakeFailure | undefined {
   const id = [...name].slice(0, 64).join("");
   const failures = edges.flatMap(({ wake_failures }) => wake_failures).filter(({ device }) => device === id);
@@ -73,7 +73,7 @@ function Description({ of: { owner, objects }, as, failure }: { of: Found; as: s
   };
   return (
     <>
-      {!info && <p class="notice">This is no managed device, or it has not reported yet: there is no mgmtObjs/deviceInfo that {as} may read.</p>}
+      {!info && <p class="notice">This is not a managed device, or it has not connected yet: there is no mgmtObjs/deviceInfo that {as} can read.</p>}
       <dl class="attributes">
         {Object.entries(shown).map(
           ([name, value]) =>
@@ -88,7 +88,7 @@ function Description({ of: { owner, objects }, as, failure }: { of: Found; as: s
           <div>
             <dt>Last change</dt>
             <dd>
-              <When at={changed} /> <small>Reports without news are not stored.</small>
+              <When at={changed} /> <small>Reports without changes are not stored.</small>
             </dd>
           </div>
         )}
@@ -99,13 +99,13 @@ function Description({ of: { owner, objects }, as, failure }: { of: Found; as: s
             <dt>Wake-up address</dt>
             <dd>
               {address ? <code>{String(address)}</code> : "none"}{" "}
-              <small>{address ? "The edge asks it to report when a command waits." : "It cannot be woken and gets commands when it next reports by itself."}</small>
+              <small>{address ? "The edge sends a connection request when a command is pending." : "Commands are delivered when the device next connects."}</small>
             </dd>
           </div>
         )}
         {failure && (
           <div>
-            <dt>Not woken</dt>
+            <dt>Wake-up failed</dt>
             <dd>
               {failure.why} <When at={failure.at_ms} />
             </dd>
@@ -123,14 +123,14 @@ function Registered({ of }: { of?: Registration }) {
         [
           "Last contact",
           <>
-            <When at={of.lastContact} /> from <code>{of.address}</code> <small>Its latest registration or update.</small>
+            <When at={of.lastContact} /> from <code>{of.address}</code> <small>The latest registration or update.</small>
           </>,
         ],
-        ["Lifetime", of.lifetimeSeconds ? span(1000 * of.lifetimeSeconds) : "without an end"],
-        ["Commands", of.isQueued ? "wait for its next message: it is in queue mode" : "are sent at once"],
+        ["Lifetime", of.lifetimeSeconds ? span(1000 * of.lifetimeSeconds) : "unlimited"],
+        ["Commands", of.isQueued ? "queued until the device's next message (queue mode)" : "sent immediately"],
         ["Objects", <code>{of.objects}</code>],
       ]
-    : [["LwM2M", "not registered: it has left, or its lifetime is over"]];
+    : [["LwM2M", "not registered: the device deregistered, or its registration expired"]];
   return (
     <>
       {rows.map(([name, value]) => (
@@ -167,7 +167,7 @@ function Commands({ of, failure, name, as, readOnly, done }: Given) {
   const canWithdraw = (one: Execution) => !readOnly && (one.status === "INITIATED" || (one.status === "STARTED" && transfers(one)));
   const withdraw = (one: Execution) => (
     <button type="button" class="quiet" disabled={busy} onClick={() => change({ method: "POST", path: `${one.path}/execDisable` })}>
-      Withdraw
+      Cancel
     </button>
   );
   return (
@@ -197,25 +197,25 @@ function Commands({ of, failure, name, as, readOnly, done }: Given) {
         label="Commands"
         id={({ path }) => path}
         rows={executions.slice(0, LISTED)}
-        none="It was not told to do anything."
+        none="No commands yet."
         mark={({ fault }) => (fault ? "bad" : undefined)}
         columns={[
           { name: "Command", of: one => <a href={to("tree", one.path)}>{one.name}</a> },
           { name: "Status", of: status },
-          { name: "Given", of: ({ created }) => <When at={created} /> },
+          { name: "Created", of: ({ created }) => <When at={created} /> },
           { name: "Sent", of: ({ sent }) => (sent ? <When at={sent} /> : "–") },
           { name: "Result", of: one => result(one, executions, owner.attributes.remTriggerAddr, failure), long: true },
           { name: "", of: one => canWithdraw(one) && withdraw(one) },
         ]}
       />
-      {executions.length > LISTED && <p class="none">and {many(executions.length - LISTED, "older one")}</p>}
+      {executions.length > LISTED && <p class="none">and {many(executions.length - LISTED, "older command")}</p>}
     </>
   );
 }
 
-/** Reads a device with its management objects, and its commands, the newest first. */
+/** Reads a device with its management objects, and commands, newest first. */
 function useDevice(path: string, as: string, scl: View["scl"]) {
-  // A command that has ended does not change any more, and a device may have had many.
+  // Finished commands are cached: they never change, and a device may have many.
   const ended = useRef(new Map<string, Execution>());
   return useLive<Found>(
     async signal => {
@@ -245,14 +245,14 @@ function useDevice(path: string, as: string, scl: View["scl"]) {
   );
 }
 
-const signs = { INITIATED: ["asleep", "waits"], STARTED: ["moving", "sent"], CANCELLING: ["leaving", "withdrawn"], FINISHED: ["awake", "done"] };
+const signs = { INITIATED: ["asleep", "pending"], STARTED: ["moving", "sent"], CANCELLING: ["leaving", "canceling"], FINISHED: ["awake", "done"] };
 
 function status({ status, fault }: Execution) {
   const [sign, word] = fault ? ["silent", "failed"] : signs[status];
   return <span class={`state ${sign}`}>{word}</span>;
 }
 
-/** What came of a command, or why nothing has come of it yet. */
+/** Shows the result of a command, or why it is still pending. */
 function result(one: Execution, all: Execution[], address: unknown, failure?: WakeFailure) {
   if (one.status !== "FINISHED") return reason(one, all, address, failure);
   if (!one.fault) return "–";

@@ -10,7 +10,7 @@ import { Bar, Campaign, state } from "./campaign";
 import { Device } from "./device";
 import { Members } from "./tree";
 
-/** Campaigns that are listed. Each costs two requests. */
+/** Maximum number of campaigns listed. Each costs two requests. */
 const LISTED = 50;
 
 export function Devices(view: View) {
@@ -69,7 +69,7 @@ function Campaigns({ within, as, scl }: { within: string; as: string; scl: View[
         label="Campaigns"
         id={({ path }) => path}
         rows={data.listed}
-        none="None. A campaign executes a command on every device of a group, in stages."
+        none="No campaigns. A campaign executes a command on every device in a group, in stages."
         mark={({ progress }) => (progress.why || progress.end === "stopped" ? "bad" : undefined)}
         columns={[
           { name: "Campaign", of: ({ path }) => <a href={to("devices", path)}>{decoded(path.slice(within.length + 1))}</a>, long: true },
@@ -82,7 +82,7 @@ function Campaigns({ within, as, scl }: { within: string; as: string; scl: View[
       />
       {data.more > 0 && (
         <p class="none">
-          <a href={to("search", "", { for: CAMPAIGN })}>{many(data.more, "other")}</a>
+          <a href={to("search", "", { for: CAMPAIGN })}>{many(data.more, "more campaign")}</a>
         </p>
       )}
     </>

@@ -37,15 +37,15 @@ export function Recorder({ scl, route }: View) {
       <h1>Recorder</h1>
       <form class="fields" onSubmit={submit} onChange={submit}>
         <label>
-          Below
+          Path prefix
           <input type="search" name="below" defaultValue={filters.below} placeholder={scl.base} spellcheck={false} autocapitalize="off" />
         </label>
         <label>
-          Asked by
-          <input name="entity" defaultValue={filters.entity} placeholder="anybody" spellcheck={false} autocapitalize="off" />
+          Requesting entity
+          <input name="entity" defaultValue={filters.entity} placeholder="any" spellcheck={false} autocapitalize="off" />
         </label>
         <label class="check">
-          <input type="checkbox" name="failed" value="1" defaultChecked={!!filters.failed} /> Only refused and failed
+          <input type="checkbox" name="failed" value="1" defaultChecked={!!filters.failed} /> Only rejected and failed
         </label>
       </form>
       <Trouble error={error} stale={!!data} />
@@ -61,7 +61,7 @@ export function Recorder({ scl, route }: View) {
                   <Breaking text={one.uri} />
                 </span>
                 <span class="by">
-                  <Breaking text={one.entity || "nobody"} />
+                  <Breaking text={one.entity || "anonymous"} />
                 </span>
                 <span class="figure">{Math.round(one.millis)} ms</span>
               </button>
@@ -70,7 +70,7 @@ export function Recorder({ scl, route }: View) {
         </ol>
         {shown && <Detail key={shown.number} one={shown} scl={scl} />}
       </div>
-      {data && !data.length && <p class="none">Nothing came since. What this edge takes is written down only while this page asks; other edges have their own. <a href={to("request", scl.base)}>Send a request</a></p>}
+      {data && !data.length && <p class="none">No requests yet. This edge records its requests only while this view is open. Each edge has its own recorder. <a href={to("request", scl.base)}>Send a request</a></p>}
     </>
   );
 }
@@ -93,27 +93,27 @@ function Detail({ one, scl }: { one: Recorded; scl: View["scl"] }) {
       <p class="bar">
         <Status of={one.status} />
         <span>
-          {one.entity || "nobody"} from {one.source}
+          {one.entity || "anonymous"} from {one.source}
         </span>
         <span class="actions">
           <a href={to("tree", target)}>Resource</a>
-          <a href={to("request", path, { method: one.method, from: one.entity, type: one.content_type, body: one.body })}>Again</a>
+          <a href={to("request", path, { method: one.method, from: one.entity, type: one.content_type, body: one.body })}>Resend</a>
         </span>
       </p>
       {refused && <Because scl={scl} from={one.entity} method={refused} target={target} />}
       {one.body && (
         <>
-          <h3>Sent {one.content_type}</h3>
+          <h3>Request body {one.content_type}</h3>
           <pre tabIndex={0}>{pretty(one.body, one.content_type)}</pre>
         </>
       )}
       {one.answer && (
         <>
-          <h3>Answered</h3>
+          <h3>Response body</h3>
           <pre tabIndex={0}>{pretty(one.answer)}</pre>
         </>
       )}
-      {!scl.open && one.status === 401 && !one.entity && <p class="none">Whoever asked did not prove who it is.</p>}
+      {!scl.open && one.status === 401 && !one.entity && <p class="none">The client did not authenticate.</p>}
     </section>
   );
 }

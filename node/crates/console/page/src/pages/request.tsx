@@ -90,7 +90,7 @@ export function Request({ scl, session, route }: View) {
             <input required value={path} onInput={event => setPath(event.currentTarget.value)} pattern="/.*" spellcheck={false} autocapitalize="off" />
           </label>
           <label class="all">
-            In the name of
+            Send as
             <input required value={as} onInput={event => setAs(event.currentTarget.value)} spellcheck={false} autocapitalize="off" />
           </label>
           {hasBody && (
@@ -111,13 +111,13 @@ export function Request({ scl, session, route }: View) {
             </>
           )}
           <button disabled={busy || barred} class={method === "DELETE" ? "danger" : undefined}>
-            {method === "DELETE" ? "Delete it and all below" : "Send"}
+            {method === "DELETE" ? "Delete recursively" : "Send"}
           </button>
-          {barred && <small>You may only read here.</small>}
+          {barred && <small>You have read-only access.</small>}
         </form>
         <section aria-label="curl" class="curl">
           <h2>
-            The same from a shell <Copy text={curl(asked, scl)} />
+            Equivalent curl command <Copy text={curl(asked, scl)} />
           </h2>
           <pre tabIndex={0}>{curl(asked, scl)}</pre>
         </section>
@@ -125,7 +125,7 @@ export function Request({ scl, session, route }: View) {
       <Trouble error={error} />
       {result && <Answered {...result} scl={scl} />}
       {!!sent.length && (
-        <section aria-label="Sent before">
+        <section aria-label="History">
           <h2>Sent from this tab</h2>
           <ul class="sent">
             {sent.map((one, index) => (
@@ -146,7 +146,7 @@ function Answered({ asked, answer, scl }: Sent & { scl: View["scl"] }) {
   const location = local(answer.headers.find(([name]) => name === "location")?.[1], scl);
   const type = answer.headers.find(([name]) => name === "content-type")?.[1] ?? "";
   return (
-    <section aria-label="Answer" class="answer">
+    <section aria-label="Response" class="answer">
       <h2>
         <Status of={answer.status} /> {answer.reason} <small>{Math.round(answer.millis)} ms</small>
       </h2>

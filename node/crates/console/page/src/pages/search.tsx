@@ -32,15 +32,15 @@ export function Search({ scl, route }: View) {
       <h1>Search</h1>
       <form class="fields" onSubmit={submit} key={route.query.toString()}>
         <label class="wide">
-          Part of a name, or searchStrings
+          Partial name or searchStrings
           <input type="search" name="for" defaultValue={strings} placeholder="meter  or  unit/celsius floor/3" autofocus spellcheck={false} autocapitalize="off" />
         </label>
         <label>
-          Below
+          Path prefix
           <input name="below" defaultValue={below} placeholder={scl.base} spellcheck={false} autocapitalize="off" />
         </label>
         <label class="narrow">
-          At most
+          Limit
           <input name="most" type="number" min="1" defaultValue={most} placeholder="1000" />
         </label>
         <button>Search</button>
@@ -53,8 +53,8 @@ export function Search({ scl, route }: View) {
         </>
       ) : (
         <p class="none">
-          For example <a href={to("search", "", { for: "meter" })}>meter</a> for names that contain it, or{" "}
-          <a href={to("search", "", { for: "unit/celsius" })}>unit/celsius</a> for resources with this searchString.
+          For example, search for <a href={to("search", "", { for: "meter" })}>meter</a> to find names that contain it, or{" "}
+          <a href={to("search", "", { for: "unit/celsius" })}>unit/celsius</a> to find resources with that searchString.
         </p>
       )}
     </>
@@ -87,7 +87,7 @@ function Named({ words, below, as, scl }: { words: string[]; below: string; as: 
       <h2>Names</h2>
       <p class="quiet" role="status">
         {many(data.paths.length, "resource")}
-        {data.truncated && ". Not everything deeper in the tree was looked at: say below what to look"}
+        {data.truncated && ". Only part of the tree was searched; enter a path prefix to narrow the search"}
       </p>
       <ul class="found">
         {data.paths.slice(0, SHOWN).map(path => (
@@ -96,7 +96,7 @@ function Named({ words, below, as, scl }: { words: string[]; below: string; as: 
           </li>
         ))}
       </ul>
-      {data.paths.length > SHOWN && <p class="none">{many(data.paths.length - SHOWN, "other")}: name more of it.</p>}
+      {data.paths.length > SHOWN && <p class="none">{many(data.paths.length - SHOWN, "more result")}. Refine the search.</p>}
     </section>
   );
 }
@@ -120,11 +120,11 @@ function Results({ strings, below, most, as, scl }: { strings: string[]; below: 
   if (!data) return <Trouble error={error} />;
   const { references, truncated, millis } = data;
   return (
-    <section aria-label="Found">
+    <section aria-label="Discovery results">
       <h2>{strings.length ? "searchStrings" : "Resources"}</h2>
       <p class="quiet" role="status">
         {many(references.length, "resource")}
-        {truncated && ", and there are more"} in {Math.round(millis)} ms
+        {truncated && " (truncated)"} in {Math.round(millis)} ms
       </p>
       <ul class="found">
         {references.map(reference => (

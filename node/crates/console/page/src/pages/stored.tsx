@@ -18,19 +18,19 @@ export function Stored({ scl }: View) {
             label="Stored requests"
             id={({ scl, entity, category }) => `${scl} ${entity} ${category}`}
             rows={data.stored}
-            none="Nothing waits for another SCL. A request waits here when its SCL cannot be reached and it may come later, for example with the header X-etsi-trpdt: PT1H."
+            none="No requests are queued for other SCLs. A request is queued if its target SCL is unreachable and it tolerates a delay, for example with the header X-etsi-trpdt: PT1H."
             mark={({ due }) => (Date.parse(due) < Date.now() ? "bad" : undefined)}
             columns={[
-              { name: "For", of: stored => <code>{stored.scl}</code>, long: true },
-              { name: "Asked by", of: ({ entity }) => <Path path={entity} scl={scl} />, long: true },
+              { name: "Target SCL", of: stored => <code>{stored.scl}</code>, long: true },
+              { name: "Requesting entity", of: ({ entity }) => <Path path={entity} scl={scl} />, long: true },
               { name: "Category", of: ({ category }) => category, figure: true },
               { name: "Requests", of: ({ requests }) => count(requests), figure: true },
               { name: "Size", of: ({ octets }) => bytes(octets), figure: true },
               { name: "Oldest", of: ({ oldest }) => <When at={oldest} /> },
-              { name: "First due", of: ({ due }) => <When at={due} /> },
+              { name: "Next deadline", of: ({ due }) => <When at={due} /> },
             ]}
           />
-          {data.more && <p class="none">There are more.</p>}
+          {data.more && <p class="none">The list is truncated.</p>}
         </>
       )}
     </>

@@ -19,7 +19,7 @@ export function Subscriptions({ scl, route }: View) {
         <input type="search" placeholder="Filter by path or contact" aria-label="Filter" value={filter} onInput={event => setFilter(event.currentTarget.value)} />
         {below && (
           <span>
-            below <code>{below}</code> <a href={to("subscriptions")}>All</a>
+            under <code>{below}</code> <a href={to("subscriptions")}>Show all</a>
           </span>
         )}
       </p>
@@ -33,10 +33,10 @@ export function Subscriptions({ scl, route }: View) {
             rows={found}
             none={
               filter ? (
-                "None like that."
+                "No matches."
               ) : (
                 <>
-                  Nobody has subscribed to anything here. <a href={to("request", `${below || `${scl.base}/applications`}/subscriptions`, { method: "POST" })}>Subscribe</a>
+                  No subscriptions. <a href={to("request", `${below || `${scl.base}/applications`}/subscriptions`, { method: "POST" })}>Subscribe</a>
                 </>
               )
             }
@@ -45,11 +45,11 @@ export function Subscriptions({ scl, route }: View) {
               { name: "Subscription", of: ({ subscription }) => <Path path={subscription} scl={scl} />, long: true },
               { name: "Contact", of: ({ contact }) => <code>{contact || "–"}</code>, long: true },
               { name: "Delivery", of: state, long: true },
-              { name: "Waiting", of: ({ waiting }) => count(waiting), figure: true },
+              { name: "Pending", of: ({ waiting }) => count(waiting), figure: true },
               { name: "Oldest", of: ({ oldest }) => (oldest ? <When at={oldest} /> : "–") },
             ]}
           />
-          {data.more && <p class="none">There are more. Those with something waiting come first.</p>}
+          {data.more && <p class="none">The list is truncated. Subscriptions with pending notifications are listed first.</p>}
         </>
       )}
     </>
@@ -58,11 +58,11 @@ export function Subscriptions({ scl, route }: View) {
 
 function state({ waiting, failures, why }: Subscription) {
   if (failures) return <span class="state silent">{`failed ${many(failures, "time")}: ${why}`}</span>;
-  return waiting ? <span class="state moving">under way</span> : <span class="state awake">all delivered</span>;
+  return waiting ? <span class="state moving">delivering</span> : <span class="state awake">all delivered</span>;
 }
 
 /** What they know is missing. */
 export function Silent({ members }: { members: number }) {
   if (!members) return null;
-  return <p class="notice bad">{many(members, "node does", "nodes do")} not answer: what they lead is not in the list.</p>;
+  return <p class="notice bad">{many(members, "node is", "nodes are")} not responding, so the list may be incomplete.</p>;
 }

@@ -89,7 +89,7 @@ function Shown({ path, as, scl, readOnly, form }: { path: string; as: string; sc
       <div class="bar">
         <span class="type">{resource.type}</span>
         <ResourceId path={path} />
-        <span class="tabs" role="group" aria-label="Form">
+        <span class="tabs" role="group" aria-label="Format">
           {Object.entries(forms).map(([key, name]) => (
             <a key={key} href={to("tree", path, { form: key })} aria-current={form === key ? "true" : undefined}>
               {name}
@@ -99,11 +99,11 @@ function Shown({ path, as, scl, readOnly, form }: { path: string; as: string; sc
         <span class="actions">
           {["scl", "attachedDevice"].includes(resource.type) && <DeviceLink path={path} as={as} />}
           {isCampaign(resource) && <a href={to("devices", path)}>Campaign</a>}
-          {!readOnly && beginnings[collection] !== undefined && <a href={to("request", path, { method: "POST" })}>New below</a>}
-          {editable && <a href={to("request", path, { method: "PUT" })}>Change</a>}
+          {!readOnly && beginnings[collection] !== undefined && <a href={to("request", path, { method: "POST" })}>New resource</a>}
+          {editable && <a href={to("request", path, { method: "PUT" })}>Edit</a>}
           {editable && <a href={to("request", path, { method: "DELETE" })}>Delete</a>}
           {/\/subscriptions(\/|$)/.test(path) && <a href={to("subscriptions", path)}>Delivery</a>}
-          <a href={to("why", path, { from: as, method: "RETRIEVE" })}>Who may?</a>
+          <a href={to("why", path, { from: as, method: "RETRIEVE" })}>Check access</a>
         </span>
       </div>
       <Trouble error={error} stale />
@@ -180,11 +180,11 @@ export function Members({ members, path, view = "tree" }: { members: Child[]; pa
   return (
     <section aria-label="Members">
       {members.length > 8 && (
-        <input type="search" placeholder={`Filter ${count(members.length)}`} aria-label="Filter" value={filter} onInput={event => setFilter(event.currentTarget.value)} onKeyDown={open} />
+        <input type="search" placeholder={`Filter ${count(members.length)} resources`} aria-label="Filter" value={filter} onInput={event => setFilter(event.currentTarget.value)} onKeyDown={open} />
       )}
       {!members.length && (
         <p class="none">
-          Nothing stands here yet. {beginnings[path.slice(path.lastIndexOf("/") + 1)] !== undefined && <a href={to("request", path, { method: "POST" })}>Make the first one</a>}
+          This collection is empty. {beginnings[path.slice(path.lastIndexOf("/") + 1)] !== undefined && <a href={to("request", path, { method: "POST" })}>Create a resource</a>}
         </p>
       )}
       <ul class="members">
@@ -195,7 +195,7 @@ export function Members({ members, path, view = "tree" }: { members: Child[]; pa
           </li>
         ))}
       </ul>
-      {found.length > SHOWN && <p class="none">{many(found.length - SHOWN, "other")}: filter to see them.</p>}
+      {found.length > SHOWN && <p class="none">{many(found.length - SHOWN, "more resource")}. Use the filter to narrow the list.</p>}
     </section>
   );
 }

@@ -18,11 +18,11 @@ export function Why({ scl, route }: View) {
       <h1>Why denied</h1>
       <form class="fields" onSubmit={submit} key={location.hash}>
         <label>
-          Who asks
+          Requesting entity
           <input name="from" required defaultValue={from} placeholder={`${scl.base}/applications/meter`} spellcheck={false} autocapitalize="off" />
         </label>
         <label class="narrow">
-          For what
+          Method
           <select name="method" defaultValue={method}>
             {methods.map(name => (
               <option key={name} selected={name === method}>
@@ -32,13 +32,13 @@ export function Why({ scl, route }: View) {
           </select>
         </label>
         <label class="wide">
-          Of which resource
+          Target resource
           <input name="target" required defaultValue={route.path} placeholder={`${scl.base}/applications/meter/containers/DATA`} spellcheck={false} autocapitalize="off" />
         </label>
         <button>Explain</button>
       </form>
       {from && route.path && <Because scl={scl} from={from} method={method} target={route.path} />}
-      <p class="quiet">To create is asked of the collection in which the new resource would stand. Nothing is carried out.</p>
+      <p class="quiet">For CREATE, enter the collection that would contain the new resource. The request is not executed.</p>
     </>
   );
 }
