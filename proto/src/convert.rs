@@ -1,14 +1,14 @@
-//! Converts between model types and generated ones, field by field; no other module does.
+//! Converts between model types and generated types, field by field. No other module does so.
 //!
 //! To the wire: `v1::X::from(&x)`. From the wire: `X::try_from(v1_x)`, which reports errors as [`ConversionError`]. Messages
 //! that are stored or sent as separate bytes have a pair of functions here (`record_to_bytes`, `record_from_bytes`,
 //! ...); the decoding half takes `Bytes`, and contents in the result are slices of it, not copies.
 //!
-//! Names of types, attributes and fields are sent as text and come back as the `&'static str` of the tables. A name
-//! that the tables lack is [`ConversionError`]: a log entry or record of a later release stops the replica instead of losing
-//! an attribute.
+//! Type, attribute and field names are sent as text and decoded to the `&'static str` in the model's tables. An unknown
+//! name is a [`ConversionError`], so a log entry or record from a later release stops the replica instead of losing an
+//! attribute.
 //!
-//! Invariants: numbers and names here are persisted and never reused; `golden/` has their bytes.
+//! Invariant: the numbers and names here are persisted and never reused. `golden/` holds their encodings.
 
 pub use crate::renamed::convert::*;
 
@@ -46,13 +46,13 @@ pub use primitive::{
 pub use security::{key_ref, node_id};
 pub use status::{number, status};
 
-/// Failure to convert from the wire.
+/// An error in converting from the wire format.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ConversionError {
-    /// The bytes are not protobuf, or another message.
+    /// The bytes are not valid protobuf, or belong to another message type.
     #[error("failed to decode the message")]
     Undecodable(#[from] prost::DecodeError),
-    /// A required field is missing, or has an alternative that this release does not know.
+    /// A required field is missing, or holds a variant that this release does not know.
     #[error("{0}: missing or unknown")]
     Missing(&'static str),
     /// This release does not know the name or number.
@@ -67,7 +67,7 @@ pub enum ConversionError {
     #[error("{0}: holds a field that this release does not know")]
     Newer(&'static str),
     /// A value exceeds its limits.
-    #[error("{0}: out of limits")]
+    #[error("{0}: value out of range")]
     Limit(&'static str),
 }
 
@@ -77,22 +77,21 @@ impl ConversionError {
     }
 }
 
-/// Returns the bytes of a stored record.
+/// Encodes a stored record.
 pub fn record_to_bytes(record: &Record) -> Bytes {
     encode::record(record).unwrap_or_else(|| v1::Record::from(record).encode_to_vec().into())
 }
 
-/// Reads a stored record.
+/// Decodes a stored record.
 ///
 /// # Errors
-/// [`ConversionError`] if this release cannot read it; then the replica must stop.
+/// [`ConversionError`] if this release cannot decode the record. The replica must then stop.
 pub fn record_from_bytes(bytes: Bytes) -> Result<Record, ConversionError> {
     v1::Record::decode(bytes)?.try_into()
 }
 
-/// Reads a message of which nothing may be lost. Unknown fields are dropped by decoding, so the message is shorter when
-/// it is encoded again. This works only for messages that a Banyan release wrote: an encoding with more octets than
-/// necessary is refused, too.
+/// Decodes a message and fails if any field would be lost. Decoding drops unknown fields, which makes the re-encoded
+/// message shorter. The check works only for messages that Banyan wrote, because it also rejects non-minimal encodings.
 ///
 /// # Errors
 /// [`ConversionError`]; `what` is the name of the message.
@@ -102,20 +101,20 @@ pub fn whole<M: Message + Default>(what: &'static str, bytes: Bytes) -> Result<M
     if message.encoded_len() == octets { Ok(message) } else { Err(ConversionError::Newer(what)) }
 }
 
-/// Returns the bytes of a log entry's command.
+/// Encodes a command for the log.
 pub fn command_to_bytes(command: &Command) -> Bytes {
     encode::command(command).unwrap_or_else(|| v1::Command::from(command).encode_to_vec().into())
 }
 
-/// Like [`command_to_bytes`], without a copy of the texts.
+/// Like [`command_to_bytes`], but without copying the strings.
 pub fn command_into_bytes(command: Command) -> Bytes {
     encode::command(&command).unwrap_or_else(|| v1::Command::from(command).encode_to_vec().into())
 }
 
-/// Reads a log entry's command.
+/// Decodes a command from the log.
 ///
 /// # Errors
-/// [`ConversionError`] if this release does not know it; then the replica must stop at this entry.
+/// [`ConversionError`] if this release does not know the command. The replica must then stop at this entry.
 pub fn command_from_bytes(bytes: Bytes) -> Result<Command, ConversionError> {
     match decode::command(&bytes) {
         Some(command) => Ok(command),
@@ -125,18 +124,18 @@ pub fn command_from_bytes(bytes: Bytes) -> Result<Command, ConversionError> {
 
 /// Content of an entry in a shard's log.
 #[derive(Debug, Clone, PartialEq)]
-#[allow(clippy::large_enum_variant)] // Nearly all are commands.
+#[allow(clippy::large_enum_variant)] // Nearly all entries are commands.
 pub enum Entry {
     /// Changes the tree.
     Command(Command),
-    /// Moves slots to another shard, which does not concern the tree.
+    /// Moves slots to another shard, without changing the tree.
     Part(v1::Part),
 }
 
-/// Reads a log entry.
+/// Decodes a log entry.
 ///
 /// # Errors
-/// [`ConversionError`] if this release does not know it; then the replica must stop at this entry.
+/// [`ConversionError`] if this release does not know the entry. The replica must then stop at it.
 pub fn entry_from_bytes(bytes: Bytes) -> Result<Entry, ConversionError> {
     match whole::<v1::Command>("command", bytes)? {
         v1::Command { operation: Some(v1::command::Operation::Part(part)), .. } => Ok(Entry::Part(part)),
@@ -144,35 +143,35 @@ pub fn entry_from_bytes(bytes: Bytes) -> Result<Entry, ConversionError> {
     }
 }
 
-/// First octets of a step that moves slots to another shard; any other command begins with its request id.
+/// The first bytes of a split or merge step. Every other command starts with its request ID.
 const PART: &[u8] = &[0xb2, 0x09];
 
-/// True if a log entry is a step that moves slots to another shard, without decoding it.
+/// True if a log entry is a split or merge step. Does not decode the entry.
 pub fn is_part(entry: &[u8]) -> bool {
     entry.starts_with(PART)
 }
 
-/// Returns the log entry for a step that moves slots to another shard.
+/// Encodes a split or merge step as a log entry.
 pub fn part_to_bytes(part: v1::Part) -> Bytes {
     let operation = Some(v1::command::Operation::Part(part));
     v1::Command { operation, ..v1::Command::default() }.encode_to_vec().into()
 }
 
-/// Returns the bytes of a request to the shard's leader.
+/// Encodes a request to a shard leader.
 pub fn request_to_bytes(request: &RequestPrimitive) -> Bytes {
     encode::request(request).unwrap_or_else(|| v1::RequestPrimitive::from(request).encode_to_vec().into())
 }
 
-/// Like [`request_to_bytes`], without a copy of the texts.
+/// Like [`request_to_bytes`], but without copying the strings.
 pub fn request_into_bytes(request: RequestPrimitive) -> Bytes {
     encode::request(&request).unwrap_or_else(|| v1::RequestPrimitive::from(request).encode_to_vec().into())
 }
 
-/// Reads a request. Everything that gets into the log passes through here, so limits are checked here: a stored message
-/// nests the request's elements deeper and must still be decodable.
+/// Decodes a request and checks its limits. Everything that enters the log passes through here, and a stored message,
+/// which nests the request's elements more deeply, must still be decodable.
 ///
 /// # Errors
-/// [`ConversionError`]; refuse the submission.
+/// [`ConversionError`]; the caller must reject the submission.
 pub fn request_from_bytes(bytes: Bytes) -> Result<RequestPrimitive, ConversionError> {
     match decode::request(&bytes) {
         Some(request) => Ok(request),
@@ -180,18 +179,18 @@ pub fn request_from_bytes(bytes: Bytes) -> Result<RequestPrimitive, ConversionEr
     }
 }
 
-/// Returns the bytes of an answer, as they are stored in the reply table and passed on without decoding.
+/// Encodes a response. The bytes are stored in the reply table and forwarded without decoding.
 pub fn response_to_bytes(response: &ResponsePrimitive) -> Bytes {
     encode::response(response).unwrap_or_else(|| v1::ResponsePrimitive::from(response).encode_to_vec().into())
 }
 
-/// Like [`response_to_bytes`], without a copy of the texts.
+/// Like [`response_to_bytes`], but without copying the strings.
 pub fn response_into_bytes(response: ResponsePrimitive) -> Bytes {
     encode::response(&response)
         .unwrap_or_else(|| v1::ResponsePrimitive::from(response).encode_to_vec().into())
 }
 
-/// Reads an answer.
+/// Decodes a response.
 ///
 /// # Errors
 /// [`ConversionError`].
@@ -225,7 +224,7 @@ fn traced(trace: Option<Trace>) -> Bytes {
     trace.map_or_else(Bytes::new, |trace| Bytes::copy_from_slice(&trace.to_bytes()))
 }
 
-/// Returns a message field that must be there.
+/// Unwraps a required message field.
 fn required<T>(what: &'static str, field: Option<T>) -> Result<T, ConversionError> {
     field.ok_or(ConversionError::Missing(what))
 }

@@ -1,23 +1,23 @@
-//! The directory in parts: what has changed, and what is too large for one message.
+//! Transfers cluster metadata in pieces: as deltas, and in parts if it is too large for one message.
 //!
-//! Members are sorted by number and shards by their first slot, which they keep.
+//! Members are sorted by ID, and shards by their first slot, which never changes.
 
 use crate::{
     convert::ConversionError,
     v1::{DirectoryState, NodeInfo, ShardInfo},
 };
 
-/// Most shards in one message: about half a megabyte. gRPC allows four.
+/// Maximum number of shards per message: about 0.5 MB, where gRPC allows 4 MB.
 const SHARDS_MAX: usize = 8_192;
 
-/// Returns the change that makes a state a later one.
+/// Returns the delta from `from` to `to`.
 pub fn change(from: &DirectoryState, to: &DirectoryState) -> DirectoryState {
     let (members, gone_members) = difference(&from.members, &to.members, node);
     let (shards, gone_shards) = difference(&from.shards, &to.shards, first_slot);
     DirectoryState { changed_since: from.epoch, members, shards, gone_members, gone_shards, ..frame(to) }
 }
 
-/// Returns messages that together are the whole state.
+/// Splits the full state into messages.
 pub fn parts(state: &DirectoryState) -> impl Iterator<Item = DirectoryState> + use<> {
     let mut rest = state.shards.chunks(SHARDS_MAX).map(<[ShardInfo]>::to_vec).collect::<Vec<_>>().into_iter();
     let frame = frame(state);
@@ -37,7 +37,7 @@ pub fn parts(state: &DirectoryState) -> impl Iterator<Item = DirectoryState> + u
     std::iter::once(first).chain(further)
 }
 
-/// The part of a directory that has arrived.
+/// The cluster metadata received so far.
 #[derive(Debug, Default)]
 pub struct Received {
     state: DirectoryState,
@@ -45,15 +45,15 @@ pub struct Received {
 }
 
 impl Received {
-    /// Returns the epoch of the state if all of it is here, else 0.
+    /// Returns the state's epoch if the state is complete, and 0 otherwise.
     pub fn epoch(&self) -> u64 {
         if self.is_complete { self.state.epoch } else { 0 }
     }
 
-    /// Adds a message, and returns the state unless further parts are missing.
+    /// Adds a message, and returns the state once it is complete.
     ///
     /// # Errors
-    /// The message belongs to another state. Ask for the whole.
+    /// Fails if the message is a delta against another state. The caller must then request the full state.
     pub fn add(&mut self, message: DirectoryState) -> Result<Option<&DirectoryState>, ConversionError> {
         let is_complete = !message.continues;
         self.is_complete = false;
@@ -115,7 +115,7 @@ fn first_slot(shard: &ShardInfo) -> u64 {
     shard.first_slot
 }
 
-/// Returns the items that are new or different, and the keys of those that are gone.
+/// Returns the added or changed items, and the keys of the removed ones.
 fn difference<T: Clone + PartialEq>(from: &[T], to: &[T], key: impl Fn(&T) -> u64) -> (Vec<T>, Vec<u64>) {
     let mut changed = Vec::new();
     let mut gone = Vec::new();
@@ -132,7 +132,7 @@ fn difference<T: Clone + PartialEq>(from: &[T], to: &[T], key: impl Fn(&T) -> u6
     (changed, gone)
 }
 
-/// Puts items in the place of those with the same key.
+/// Removes the items in `gone`, and inserts or replaces the `changed` items by key.
 fn replace<T>(items: &mut Vec<T>, changed: Vec<T>, gone: &[u64], key: impl Fn(&T) -> u64) {
     if !gone.is_empty() {
         items.retain(|item| gone.binary_search(&key(item)).is_err());
@@ -180,7 +180,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_change_makes_a_state_the_later_one(from in sorted(), to in sorted()) {
+        fn applying_a_delta_yields_the_later_state(from in sorted(), to in sorted()) {
             let from = state(3, &from.0, &from.1);
             let to = state(4, &to.0, &to.1);
             let mut received = Received::default();
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_of_another_state_is_refused() {
+    fn a_delta_against_another_state_is_rejected() {
         let change = change(&state(3, &[], &[]), &state(4, &[], &[]));
         for other in [state(2, &[], &[]), DirectoryState { cluster: 8, ..state(3, &[], &[]) }] {
             let mut received = Received::default();

@@ -1,5 +1,6 @@
-//! All messages that leave a process or are stored. The types are generated from `banyan/v1/*.proto` by `cargo proto`;
-//! `convert` is the only conversion to and from model types, `directory` takes what changes out of the directory, and `release` decides which features may be used.
+//! All messages that leave a process or are stored. `cargo proto` generates the types from `banyan/v1/*.proto`.
+//! `convert` is the only conversion to and from model types, `directory` computes and applies deltas of the cluster
+//! metadata, and `release` decides which features may be used.
 
 /// The generated messages and services, version 1.
 #[allow(missing_docs, clippy::all, unreachable_pub)]

@@ -1,12 +1,11 @@
 //! The release, and the features that older releases lack.
 //!
-//! Every addition to log entries, records or the directory has a name here: a [`Feature`] up to release 0.3.0, a
-//! [`LaterFeature`] after it. Members report the features that they know.
-//! The cluster uses a feature when all members know it, and from then on accepts only members that do.
-//! Until then nothing is written that an older release would drop or stop at, so a cluster can run two releases for any
-//! time, and go back.
+//! Every addition to log entries, records or cluster metadata has a name here: a [`Feature`] up to release 0.3.0, and a
+//! [`LaterFeature`] after it. Members report the features that they support. The cluster enables a feature once all
+//! members support it, and from then on admits only members that do. Until then, nothing is written that an older
+//! release would drop or stop at, so a cluster can run two releases indefinitely and can roll back.
 //!
-//! Invariants: a name is never reused; a feature that is in use stays in use.
+//! Invariants: a name is never reused, and an enabled feature stays enabled.
 
 pub use crate::renamed::release::*;
 
@@ -14,38 +13,41 @@ use crate::v1;
 
 pub mod next;
 
-/// An addition that is written only when every member knows it.
+/// An addition that is written only once every member supports it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Feature {
     /// Moving replicas, and draining, leaving, removed and given-up members: `place`, `drain`, `leave`, `remove` and
-    /// `give_up` in the directory's log.
+    /// `give_up` in the metadata log.
     Placement,
-    /// A keys' group in a cluster that was founded without one: `found_keys` in the directory's log.
+    /// Adding a key group to a cluster that was initialized without one: `found_keys` in the metadata log.
     KeysGroup,
-    /// Splitting shards: `plan_split` and `part` in the directory's log, `part` in a shard's.
+    /// Splitting shards: `plan_split` and `part` in the metadata log, and `part` in a shard's log.
     Split,
-    /// A creationTime for each contentInstance that is later than all before it: `lastModifiedTime` of the instances in
-    /// `create_instance` and `store_notify`.
+    /// Strictly increasing creationTimes for contentInstances: `lastModifiedTime` of the instances in `create_instance`
+    /// and `store_notify`.
     InstanceTimes,
-    /// Readings with times of their own: `readings` in `create_instance`, `span` and `behind` of an instance, and the index
-    /// of late ones.
+    /// Timestamped readings: `readings` in `create_instance`, an instance's `span` and `behind`, and the index of late
+    /// instances.
     Readings,
-    /// Placing and splitting many shards at once: `place_many` and `plan_splits` in the directory's log.
+    /// Placing and splitting many shards in one command: `place_many` and `plan_splits` in the metadata log.
     BulkPlacement,
-    /// Shards that are told when a right of their subscriptions changes: `add_dependent` in the log, `right_changed` in the
-    /// outbox.
+    /// Notifying shards when an accessRight that governs their subscriptions changes: `add_dependent` in the log, and
+    /// `right_changed` in the outbox.
     Dependents,
-    /// A record for each member and shard of the directory, instead of one for all.
+    /// One metadata record per member and shard, instead of a single record for all.
     DirectoryRecords,
     /// An index of the SCLs by their `link`: `enter_link` in the log.
     LinkIndex,
-    /// Every registered SCL is in this index. The cluster uses it as soon as all shards have entered theirs.
+    /// Every registered SCL is in the link index. The cluster enables this feature once all shards have added their
+    /// SCLs.
     LinkIndexComplete,
-    /// Merging shards: `plan_merge`, `merge` and `end_merge` in the directory's log, `part.merge` in a shard's.
+    /// Merging shards: `plan_merge`, `merge` and `end_merge` in the metadata log, and `part.merge` in a shard's log.
     Merge,
-    /// oneM2M: its requests, the extras of resources, `patch` and the claims on names in the log, and events in the outbox.
+    /// oneM2M: its requests, oneM2M-only attributes, `patch` and name reservations in the log, and events in the
+    /// outbox.
     OneM2m,
-    /// Questions to all shards go to their nodes and wake nobody: `node_question` between nodes, `sleeping` on their links.
+    /// Queries to all shards are batched per node and wake no shard: `node_question` between nodes, and `sleeping` on
+    /// their links.
     NodeQuestions,
 }
 
@@ -86,7 +88,7 @@ impl Feature {
         }
     }
 
-    /// Returns the first release that knows the feature.
+    /// Returns the first release that supports the feature.
     pub fn release(self) -> &'static str {
         match self {
             Feature::Placement | Feature::KeysGroup | Feature::Split => "0.1.0",
@@ -113,7 +115,7 @@ impl Feature {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum LaterFeature {
-    /// Forwarded instances keep the times of their readings and record their arrival: the marks of
+    /// Forwarded instances keep the timestamps of their readings and record their arrival: the markers from
     /// [`banyan_model::forwarded`] in `store_notify`.
     ForwardedTimes,
 }
@@ -129,7 +131,7 @@ impl LaterFeature {
         }
     }
 
-    /// Returns the first release that knows the feature.
+    /// Returns the first release that supports the feature.
     pub fn release(self) -> &'static str {
         match self {
             LaterFeature::ForwardedTimes => "0.4.0",
@@ -170,11 +172,11 @@ impl From<Feature> for v1::Feature {
 pub struct Release {
     /// Version, as `--version` prints it.
     pub version: String,
-    /// Features that the release knows.
+    /// Features that the release supports.
     pub features: Vec<v1::Feature>,
 }
 
-/// A release that lacks a feature in use.
+/// The error for a release that lacks an enabled feature.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the cluster uses {feature}, which release {version} does not know: start release {needed} or a newer one"
@@ -182,9 +184,9 @@ pub struct Release {
 pub struct OutdatedRelease {
     /// Name of the feature.
     pub feature: String,
-    /// The release that lacks it.
+    /// The release that lacks the feature.
     pub version: String,
-    /// The first release that has it.
+    /// The first release that supports the feature.
     pub needed: String,
 }
 
@@ -197,12 +199,12 @@ impl Release {
         Release { version: env!("CARGO_PKG_VERSION").to_owned(), features: known().collect() }
     }
 
-    /// True if the release knows a feature of this name.
+    /// True if the release supports the feature with this name.
     pub fn knows(&self, name: &str) -> bool {
         has(&self.features, name)
     }
 
-    /// Refuses if the release lacks a feature that is in use.
+    /// Checks that the release supports all enabled features.
     ///
     /// # Errors
     /// [`OutdatedRelease`] names the first missing feature.
@@ -229,11 +231,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_release_refuses_what_it_does_not_know_and_names_the_one_that_does() {
+    fn an_unsupported_feature_is_rejected_with_the_release_that_it_needs() {
         let today = Release::this();
         assert_eq!(today.check(&today.features), Ok(()));
         let newer = v1::Feature { name: "tides".to_owned(), release: "9.1.0".to_owned() };
-        let refused = today.check(&[Feature::Placement.into(), newer]).expect_err("nobody knows it");
+        let refused = today.check(&[Feature::Placement.into(), newer]).expect_err("the feature is unknown");
         let version = env!("CARGO_PKG_VERSION");
         assert_eq!(
             refused.to_string(),
@@ -244,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn no_two_features_have_one_name() {
+    fn feature_names_are_unique() {
         let mut names: Vec<String> =
             Release::this().features.into_iter().map(|feature| feature.name).collect();
         names.sort_unstable();

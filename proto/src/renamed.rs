@@ -1,4 +1,4 @@
-//! Names of release 0.1.0, each with its present one.
+//! Deprecated aliases for names from release 0.1.0.
 
 pub(crate) mod convert {
     #[doc(hidden)]

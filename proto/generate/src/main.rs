@@ -1,5 +1,5 @@
-//! Writes the Rust code of `proto/banyan/v1/*.proto` into `proto/src/generated`: `cargo proto`, after each change of a
-//! message. The code is checked in, so that nobody else compiles a generator. No `protoc` is needed.
+//! Generates the Rust code for `proto/banyan/v1/*.proto` in `proto/src/generated`. Run `cargo proto` after every change
+//! to a message. The output is checked in, so that ordinary builds do not compile a generator. `protoc` is not needed.
 
 use std::error::Error;
 use std::fs;
@@ -18,7 +18,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     fs::create_dir_all(&generated)?;
     let descriptors = protox::compile(files(&sources)?, [&package])?;
 
-    // For tests that go through all messages.
+    // For tests that iterate over all messages.
     let messages = descriptors.file.iter().flat_map(|file| &file.message_type).map(|message| message.name());
     let entries: String = messages.map(|name| format!("    (\"{name}\", again::<v1::{name}>),\n")).collect();
     let table = format!("// Written by `cargo proto`.\nconst MESSAGES: &[(&str, Again)] = &[\n{entries}];\n");
@@ -27,7 +27,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     without_comments.file.iter_mut().for_each(|file| file.source_code_info = None);
     fs::write(generated.join("descriptors.bin"), without_comments.encode_to_vec())?;
 
-    // The rarest of all answers must not make every other one as large.
+    // Box the rare, large variants so that they do not enlarge every response.
     let mut builder =
         tonic_prost_build::configure().out_dir(&generated).bytes(".").boxed("banyan.v1.Answer.what.keys").boxed("banyan.v1.Answer.what.device");
     for secret in SECRETS {
@@ -35,7 +35,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     }
     builder.compile_fds(descriptors)?;
 
-    // By which a test notices that this was not run.
+    // A test uses these digests to detect stale generated code.
     let digests = generated.join("digests.txt");
     let mut lines = String::new();
     for file in files(&sources)?.into_iter().chain(files(&generated)?).filter(|file| *file != digests) {

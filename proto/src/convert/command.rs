@@ -21,7 +21,7 @@ impl From<&Command> for v1::Command {
 impl From<Command> for v1::Command {
     fn from(command: Command) -> v1::Command {
         let operation = match command.operation {
-            // By far the most common one.
+            // By far the most common operation.
             Operation::CreateInstance { container, id, representation, readings } => {
                 v1::command::Operation::CreateInstance(v1::CreateInstance {
                     container: Some(container.into()),

@@ -1,8 +1,8 @@
-//! Decodes the messages of each create and read straight into the model.
+//! Fast path that decodes the messages for creates and reads directly into model types.
 //!
-//! Only the usual fields are read, in the form and order in which [`super::encode`] writes them. Anything else, damaged
-//! octets and values that contain others included, is `None`: then the generated types read the message, or say why it
-//! cannot be read.
+//! Only the common fields are read, in the form and order in which [`super::encode`] writes them. Anything else,
+//! including corrupted bytes and nested values, yields `None`. The generated types then decode the message or report
+//! the error.
 
 use super::{
     encode::{FIXED64, LENGTH, VARINT},
@@ -18,9 +18,9 @@ use banyan_model::{
 use bytes::Bytes;
 use prost::Message;
 
-/// Usual number of attributes.
+/// Typical number of attributes.
 const ATTRIBUTES: usize = 8;
-/// Room for texts in a list that has any: the path of an instance has six.
+/// Initial capacity of a non-empty string list. An instance's path has six segments.
 const TEXTS: usize = 8;
 
 pub(super) fn command(bytes: &Bytes) -> Option<Command> {
@@ -133,8 +133,8 @@ fn signed(zigzag: u64) -> i64 {
     (zigzag >> 1) as i64 ^ -((zigzag & 1) as i64)
 }
 
-/// The part of a message that is not read yet. Fields are asked for in their order. The outer `None` means that the
-/// message has another form, the inner one that it lacks the field.
+/// The unread part of a message. Fields must be read in order. An outer `None` means that the message has an unexpected
+/// form, and an inner `None` that the field is absent.
 struct Decoder<'a> {
     whole: &'a Bytes,
     rest: &'a [u8],
@@ -149,7 +149,7 @@ impl<'a> Decoder<'a> {
         self.rest.is_empty().then_some(())
     }
 
-    /// Reads a number in its shortest form.
+    /// Reads a varint, which must have its shortest encoding.
     fn varint(&mut self) -> Option<u64> {
         match self.rest {
             [octet, rest @ ..] if *octet < 0x80 => {
@@ -193,7 +193,7 @@ impl<'a> Decoder<'a> {
         if self.next_is(field, VARINT) { self.varint().map(Some) } else { Some(None) }
     }
 
-    /// Reads a number that is left out if it is 0.
+    /// Reads a number that is omitted if it is 0.
     fn nonzero(&mut self, field: u32) -> Option<u64> {
         match self.number(field)? {
             Some(0) => None,
@@ -201,7 +201,7 @@ impl<'a> Decoder<'a> {
         }
     }
 
-    /// Reads a number of eight octets, also left out if it is 0.
+    /// Reads a fixed 64-bit number that is omitted if it is 0.
     fn fixed(&mut self, field: u32) -> Option<u64> {
         if !self.next_is(field, FIXED64) {
             return Some(0);
@@ -229,7 +229,7 @@ impl<'a> Decoder<'a> {
         self.octets(field)?.map(std::str::from_utf8).transpose().ok()
     }
 
-    /// Reads a text that is left out if it is empty.
+    /// Reads a string that is omitted if it is empty.
     fn nonempty(&mut self, field: u32) -> Option<&'a str> {
         match self.text(field)? {
             Some("") => None,
@@ -273,7 +273,7 @@ impl<'a> Decoder<'a> {
         Some(Representation { resource_type, attributes })
     }
 
-    /// Reads a value that contains no others, so that the depth of a message does not matter here.
+    /// Reads a value without nested values, so that no depth limit is needed here.
     fn value(mut self) -> Option<Value> {
         let value = if let Some(text) = self.text(v1::Value::TEXT)? {
             Value::Text(text.to_owned())
@@ -301,7 +301,7 @@ impl<'a> Decoder<'a> {
         (first <= last).then_some(MeasuredSpan { first, last })
     }
 
-    /// Reads a bool that is left out if it is false.
+    /// Reads a bool that is omitted if it is false.
     fn boolean(&mut self, field: u32) -> Option<bool> {
         match self.nonzero(field)? {
             0 => Some(false),

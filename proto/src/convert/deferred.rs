@@ -1,4 +1,4 @@
-//! Deferred requests.
+//! Asynchronous requests and store-and-forward.
 
 use super::{ConversionError, outbox, required};
 use crate::v1;

@@ -1,8 +1,8 @@
-//! The outcome of a delivery by its HTTP status: for edges, and for nodes that hear from an edge of an earlier release.
+//! Maps an HTTP status to a delivery outcome. Used by edges, and by nodes for results from edges of earlier releases.
 
 use crate::v1::{DeliveryOutcome, DeliveryResult};
 
-/// Returns the outcome that an HTTP status stands for; 0 is no answer (docs/standard/sources.md D-17).
+/// Returns the outcome for an HTTP status, where 0 means no response (docs/standard/sources.md D-17).
 pub fn outcome_of_http(status: u32) -> DeliveryOutcome {
     match status {
         0 => DeliveryOutcome::NotReached,
@@ -13,7 +13,7 @@ pub fn outcome_of_http(status: u32) -> DeliveryOutcome {
     }
 }
 
-/// Returns the outcome of a delivery. Edges of earlier releases tell only the HTTP status.
+/// Returns the outcome of a delivery. Edges of earlier releases report only the HTTP status.
 pub fn outcome(result: &DeliveryResult) -> DeliveryOutcome {
     match result.outcome() {
         DeliveryOutcome::Unspecified => outcome_of_http(result.http_status),

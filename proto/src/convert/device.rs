@@ -1,4 +1,4 @@
-//! The tree's part of a session with a managed device.
+//! The state that the tree holds for a session with a managed device.
 
 use super::{ConversionError, required};
 use crate::v1;

@@ -1,10 +1,11 @@
-//! Encodes the messages of each create and read straight from the model.
+//! Fast path that encodes the messages for creates and reads directly from model types.
 //!
-//! The generated types need a copy of each text, and measure a nested message again for each message around it. Here a
-//! message is written from its end, so that the length of a nested one is known when it is due. That takes less
-//! than half of the instructions.
+//! The generated types need a copy of each string, and compute a nested message's length again for each enclosing
+//! message. This encoder writes back to front, so a nested message's length is known when its prefix is written. That
+//! takes less than half the instructions.
 //!
-//! Invariant: the octets are those of the generated types. `None` leaves a message with rare fields to them.
+//! Invariant: the output is identical to that of the generated types. For messages with rare fields, the functions
+//! return `None` and the caller falls back to the generated types.
 
 use super::{number, outbox, primitive};
 use crate::v1;
@@ -21,10 +22,10 @@ use banyan_model::{
 use bytes::Bytes;
 use prost::Message;
 
-/// Room for a message without its content.
+/// Initial buffer size for a message, excluding its content.
 const USUAL_BYTES: usize = 768;
 
-/// Kinds of fields.
+/// Protobuf wire types.
 pub(super) const VARINT: u32 = 0;
 pub(super) const FIXED64: u32 = 1;
 pub(super) const LENGTH: u32 = 2;
@@ -173,7 +174,7 @@ fn zigzag(number: i64) -> u64 {
     ((number << 1) ^ (number >> 63)) as u64
 }
 
-/// A message that grows towards its beginning: the last field is written first.
+/// A buffer that is filled back to front: the last field is written first.
 struct Encoder {
     buffer: Vec<u8>,
     start: usize,
@@ -187,7 +188,7 @@ impl Encoder {
 
     fn finish(self) -> Bytes {
         let message = &self.buffer[self.start..];
-        // The unused room of a short message would stay in memory with it.
+        // Copy a short message, which would otherwise keep the unused part of the buffer alive.
         if self.start > message.len() / 16 {
             Bytes::copy_from_slice(message)
         } else {

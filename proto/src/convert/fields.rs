@@ -1,5 +1,5 @@
-//! Field numbers for [`super::encode`] and [`super::decode`], which do without the generated types' own code: constants
-//! such as `v1::Command::TRACE`. A test compares them with `proto/banyan/v1`.
+//! Field numbers for [`super::encode`] and [`super::decode`], which bypass the generated code, as constants such as
+//! `v1::Command::TRACE`. A test compares them with `proto/banyan/v1`.
 
 use crate::v1;
 

@@ -1,4 +1,4 @@
-//! Names of the tables: text on the wire, `&'static str` in the model.
+//! Names from the model's tables: text on the wire, `&'static str` in the model.
 
 use super::ConversionError;
 use banyan_model::{ResourceType, forwarded, onem2m::extra, path::ROOT_COLLECTIONS, tables};
@@ -8,8 +8,8 @@ pub(super) fn resource_type(name: &str) -> Result<ResourceType, ConversionError>
     ResourceType::from_name(name).ok_or_else(|| ConversionError::unknown("resource type", name))
 }
 
-/// Returns an attribute's name. Its own type is searched first; a representation may have attributes that its type
-/// lacks.
+/// Looks up an attribute name, first in the given type and then in all types, because a representation may have
+/// attributes that its type lacks.
 pub(super) fn attribute(of: ResourceType, name: &str) -> Result<&'static str, ConversionError> {
     match of.attribute(name) {
         Some(def) => Ok(def.field.name),
@@ -25,7 +25,7 @@ pub(super) fn struct_name(name: &str) -> Result<&'static str, ConversionError> {
         .ok_or_else(|| ConversionError::unknown("struct", name))
 }
 
-/// Returns a field's name. Its own struct is searched first.
+/// Looks up a field name, first in the given struct.
 pub(super) fn field(of: &str, name: &str) -> Result<&'static str, ConversionError> {
     let own = tables::struct_def(of).and_then(|def| def.fields.iter().find(|field| field.name == name));
     match own {
@@ -41,7 +41,7 @@ pub(super) fn root_collection(name: &str) -> Result<&'static str, ConversionErro
         .ok_or_else(|| ConversionError::unknown("root collection", name))
 }
 
-/// Returns any name in the tables, that of an extra of oneM2M, a mark of a forwarded instance, or `#text`.
+/// Looks up any known name: one from the tables, a oneM2M-only attribute, a marker of a forwarded instance, or `#text`.
 pub(super) fn any(name: &str) -> Option<&'static str> {
     static NAMES: OnceLock<HashSet<&'static str>> = OnceLock::new();
     let names = NAMES.get_or_init(|| {

@@ -1,4 +1,4 @@
-//! Messages that only oneM2M has: the part of a request, filters, and events.
+//! oneM2M-only messages: request parameters, filters and events.
 
 use super::{ConversionError, required};
 use crate::v1;
@@ -100,7 +100,7 @@ impl TryFrom<v1::Event> for Event {
             subscriber: event.subscriber,
             subscription: required("subscription", event.subscription)?.try_into()?,
             kind: EventKind::numbered(event.kind)
-                .ok_or_else(|| ConversionError::unknown("kind of event", event.kind))?,
+                .ok_or_else(|| ConversionError::unknown("event kind", event.kind))?,
             resource: match event.resource {
                 None => EventResource::None,
                 Some(v1::event::Resource::View(view)) => EventResource::View(view.try_into()?),

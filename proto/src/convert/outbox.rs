@@ -1,4 +1,4 @@
-//! Messages that a subtree has to send to the outside.
+//! Outbox entries: the messages that a subtree has to send.
 
 use super::{ConversionError, names, number, required, status, traced};
 use crate::v1;
@@ -140,7 +140,7 @@ impl TryFrom<v1::Notification> for Notification {
     }
 }
 
-/// Returns the number of a notify's media type.
+/// Returns the wire number of a notification's media type.
 pub fn media_to_wire(media: NotifyMedia) -> i32 {
     match media {
         NotifyMedia::Xml => v1::NotifyMedia::Xml.into(),
@@ -148,7 +148,7 @@ pub fn media_to_wire(media: NotifyMedia) -> i32 {
     }
 }
 
-/// Returns the media type of a notify for a number.
+/// Returns the notification media type for a wire number.
 ///
 /// # Errors
 /// [`ConversionError::Unknown`].

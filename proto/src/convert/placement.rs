@@ -1,4 +1,4 @@
-//! The shard map in the directory's state.
+//! The shard map in the cluster metadata.
 
 use super::ConversionError;
 use crate::v1;

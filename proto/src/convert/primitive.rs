@@ -1,4 +1,4 @@
-//! Requests and answers.
+//! Requests and responses.
 
 use super::{ConversionError, deferred, names, number, onem2m, outbox, required, status};
 use crate::v1;
@@ -11,10 +11,11 @@ use banyan_model::{
     value::{Element, NamedReference, Struct},
 };
 
-/// Limit for the depth of a foreign element in a request. The persisted message around it adds a few levels and must
-/// stay below the decoder's limit of 100.
+/// Maximum depth of a foreign element in a request. The enclosing persisted message adds a few levels and must stay
+/// below the decoder's limit of 100.
 pub const ELEMENT_DEPTH_MAX: usize = 64;
-/// Limit of nested messages in a request's value, for the same reason: an outbox entry adds seven levels.
+/// Maximum message nesting in a request's value. An outbox entry adds seven levels and must also stay below the
+/// decoder's limit.
 const VALUE_DEPTH_MAX: usize = 80;
 
 impl From<&RequestPrimitive> for v1::RequestPrimitive {
@@ -245,7 +246,7 @@ pub fn members(members: v1::Members) -> Result<Vec<(ResourceType, NamedReference
     members.members.into_iter().map(member).collect()
 }
 
-/// Returns the discovery question for a shard, with at most `limit` results.
+/// Builds the discovery query for a shard, with at most `limit` results.
 pub fn discover_to_wire(entity: &Entity, search: &Search, from: Option<&Cursor>, limit: u32) -> v1::Discover {
     v1::Discover {
         requesting_entity: entity.0.clone(),
@@ -257,7 +258,7 @@ pub fn discover_to_wire(entity: &Entity, search: &Search, from: Option<&Cursor>,
     }
 }
 
-/// Reads a discovery question, without its limit.
+/// Reads a discovery query, without its limit.
 ///
 /// # Errors
 /// [`ConversionError`].
@@ -370,7 +371,7 @@ fn fits(value: &Value, left: usize) -> bool {
     fn within(element: &Element, left: usize) -> bool {
         left > 0 && element.children.iter().all(|child| within(child, left - 1))
     }
-    // The messages Struct or Representation, Field, Value.
+    // Each level adds three messages: Struct or Representation, Field, and Value.
     const NESTED: usize = 3;
     let all = |fields: &[(&'static str, Value)]| {
         left > NESTED && fields.iter().all(|(_, inner)| fits(inner, left - NESTED))

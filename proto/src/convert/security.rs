@@ -1,4 +1,4 @@
-//! References to keys. The keys themselves are octets and need no conversion.
+//! Key references. The keys themselves are bytes and need no conversion.
 
 use super::ConversionError;
 use crate::v1::{self, key_ref::Kind};
@@ -56,7 +56,7 @@ impl fmt::Debug for v1::RotatedKey {
     }
 }
 
-/// Reads the reference to a key.
+/// Reads a key reference.
 ///
 /// # Errors
 /// [`ConversionError`].
@@ -74,7 +74,7 @@ pub fn key_ref(key: Option<v1::KeyRef>) -> Result<KeyRef, ConversionError> {
 /// Reads an M2M-Node-ID.
 ///
 /// # Errors
-/// [`ConversionError`] if it does not have 16 octets.
+/// [`ConversionError`] if the ID is not 16 bytes long.
 pub fn node_id(octets: &[u8]) -> Result<M2mNodeId, ConversionError> {
     octets.try_into().map(M2mNodeId).map_err(|_| ConversionError::Missing("M2M-Node-ID"))
 }
@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_of_keys_survive_the_wire() {
+    fn key_references_round_trip() {
         let node = M2mNodeId([7; 16]);
         for key in [
             KeyRef::Kmr { node, index: 3 },

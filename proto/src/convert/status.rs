@@ -1,4 +1,5 @@
-//! Numbers of status codes. Stored replies contain them, so a number is never changed or reused; 0 is no status.
+//! Wire numbers of status codes. Stored replies contain them, so a number is never changed or reused. 0 is not a valid
+//! status.
 
 use super::ConversionError;
 use banyan_model::StatusCode;

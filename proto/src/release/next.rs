@@ -1,9 +1,9 @@
-//! A fake next release, for tests: programs built with debug assertions pretend to be it if `BANYAN_RELEASE` says so. It
-//! has one more feature, `tomorrow`, which adds a field to every command of a log that an older release would silently
-//! drop.
+//! A fake next release for tests. Binaries built with debug assertions act as this release if `BANYAN_RELEASE` is set.
+//! It has one extra feature, `tomorrow`, which adds a field to every log command. An older release would silently drop
+//! that field.
 //!
-//! `next` writes the field only if the group's log says that `tomorrow` is in use; `hasty` writes it at once, like a
-//! release that does not check.
+//! `next` writes the field only once the group's log has enabled `tomorrow`. `hasty` writes it immediately, like a
+//! release that skips the check.
 
 use super::{Release, known};
 use crate::v1;
@@ -33,7 +33,7 @@ fn pretence() -> Option<Pretence> {
         let pretence = match std::env::var("BANYAN_RELEASE").ok()?.as_str() {
             "next" => Pretence::Next,
             "hasty" => Pretence::Hasty,
-            other => panic!("BANYAN_RELEASE is next or hasty, not {other}"),
+            other => panic!("invalid BANYAN_RELEASE {other:?}; expected next or hasty"),
         };
         Some(pretence)
     })
@@ -47,8 +47,9 @@ pub(super) fn release() -> Option<Release> {
     })
 }
 
-/// Returns a command as this process writes it into the log of a group that uses these features. Commands of the
-/// directory, group 0, are not changed: an older node would stop at once, and the test could not observe it.
+/// Returns a command as this process writes it to the log of a group with these features enabled. Commands for the
+/// metadata group (group 0) are left unchanged: an older node would stop immediately, and the test could not observe
+/// it.
 pub fn written(group: u64, command: Bytes, used: &[v1::Feature]) -> Bytes {
     let writes = match pretence() {
         _ if group == 0 => false,

@@ -1,4 +1,4 @@
-//! Messages that are encoded and decoded without the generated types are the same as with them.
+//! The fast-path encoder and decoder produce the same results as the generated types.
 
 use super::strategy;
 use crate::{
@@ -13,7 +13,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use prost::Message;
 
-/// Reads a message by the generated types.
+/// Decodes a message with the generated types.
 fn generated<M, T>(bytes: &Bytes) -> Result<T, ConversionError>
 where
     M: Message + Default,
@@ -38,7 +38,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 1_000, ..ProptestConfig::default() })]
 
     #[test]
-    fn the_octets_are_the_same(
+    fn the_fast_path_produces_the_same_bytes(
         command in strategy::command(),
         request in strategy::request(),
         response in strategy::response(),
@@ -57,7 +57,7 @@ proptest! {
     }
 
     #[test]
-    fn damaged_messages_are_read_alike(
+    fn both_decoders_agree_on_corrupted_messages(
         response in strategy::response(),
         changes in proptest::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..4),
         cut: prop::sample::Index,
@@ -75,7 +75,7 @@ proptest! {
     }
 }
 
-/// Returns a response with the usual body, encoded, and that body.
+/// Returns an encoded response with a typical body, and that body.
 fn created(response: ResponsePrimitive) -> (Bytes, Representation) {
     let content = Content {
         content_type: Some("text/plain".to_owned()),
@@ -95,7 +95,7 @@ fn created(response: ResponsePrimitive) -> (Bytes, Representation) {
     (v1::ResponsePrimitive::from(response).encode_to_vec().into(), body)
 }
 
-/// Returns the answer to a create, its request and its command.
+/// Returns the encoded response, request and command of a typical create.
 fn usual() -> (Bytes, Bytes, Bytes) {
     let answer = ResponsePrimitive {
         resource_uri: Some("/m2m/containers/c/contentInstances/ci-1".to_owned()),

@@ -1,8 +1,8 @@
-//! Golden files: a folder for each release, in `proto/golden`.
+//! Golden files, in one directory per release under `proto/golden`.
 //!
 //! The tests write the files of the current release (`BANYAN_GOLDEN=rewrite`) and read those of all releases. When a
-//! release is published, `BANYAN_GOLDEN=release` records its folder's digest in `released.txt`. From then on its files
-//! may not change, because data on disks has this form, and no more files are written until the workspace has a new
+//! release is published, `BANYAN_GOLDEN=release` records its directory's digest in `released.txt`. From then on its
+//! files must not change, because deployed data has this format, and no files are written until the workspace has a new
 //! version.
 
 use std::{
@@ -29,17 +29,17 @@ pub(super) fn check(name: &str, text: &str) {
     if asked_to("rewrite") {
         assert!(
             !released().contains_key(THIS),
-            "{THIS} has been released: give the workspace another version"
+            "{THIS} has been released: bump the workspace version"
         );
-        fs::create_dir_all(golden().join(THIS)).expect("the golden folder is writable");
-        fs::write(&file, text).expect("the golden folder is writable");
+        fs::create_dir_all(golden().join(THIS)).expect("the golden directory is writable");
+        fs::write(&file, text).expect("the golden directory is writable");
     }
     let golden = fs::read_to_string(&file).unwrap_or_else(|e| panic!("{}: {e}", file.display()));
     let differs = text.lines().find(|line| !golden.lines().any(|known| known == *line));
     assert!(
         text == golden,
-        "{}: first new line: {differs:?}. Data of this shape may be on disks and on the wire: change a message only by \
-         adding to it, then BANYAN_GOLDEN=rewrite",
+        "{}: first new line: {differs:?}. Data in this format may be on disk and on the wire: change a message only by \
+         adding to it, then run with BANYAN_GOLDEN=rewrite",
         file.display()
     );
 }
@@ -88,7 +88,7 @@ fn changed(
 }
 
 #[test]
-fn files_of_a_release_are_as_they_went_out() {
+fn golden_files_of_published_releases_are_unchanged() {
     let folders = of_all_releases();
     let mut released = released();
     if asked_to("release") && !released.contains_key(THIS) {
@@ -96,13 +96,13 @@ fn files_of_a_release_are_as_they_went_out() {
         let path = golden().join("released.txt");
         let text = fs::read_to_string(&path).expect("just read");
         fs::write(&path, format!("{text}{THIS} {}\n", released[THIS]))
-            .expect("the golden folder is writable");
+            .expect("the golden directory is writable");
     }
     assert_eq!(changed(&released, &folders, THIS), Vec::<String>::new());
 }
 
 #[test]
-fn a_change_of_what_went_out_is_noticed() {
+fn a_change_to_published_golden_files_is_detected() {
     let files = |text: &str| BTreeMap::from([("a.hex".to_owned(), text.to_owned())]);
     let folders =
         |text| BTreeMap::from([("1.0.0".to_owned(), files(text)), ("1.1.0".to_owned(), files("x"))]);

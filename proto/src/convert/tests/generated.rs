@@ -1,5 +1,5 @@
-//! Checks that `cargo proto` was run after the last change of a message. It records a digest of its input and output,
-//! so that a test build needs no generator.
+//! Checks that `cargo proto` was run after the last change to a message. The generator records digests of its input and
+//! output, so that the test build does not need it.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -12,7 +12,7 @@ fn generated_code_is_current() {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut found = BTreeMap::new();
     for folder in ["banyan/v1", "src/generated"] {
-        for file in fs::read_dir(package.join(folder)).expect("the folder is there") {
+        for file in fs::read_dir(package.join(folder)).expect("the directory exists") {
             let name = format!("{folder}/{}", file.expect("readable").file_name().to_string_lossy());
             let digest = xxh3_64(&fs::read(package.join(&name)).expect("readable"));
             found.insert(name, format!("{digest:016x}"));

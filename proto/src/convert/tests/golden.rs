@@ -1,8 +1,8 @@
 //! Persisted bytes, as this release writes them, in `proto/golden/<release>/<name>.hex`.
 //!
-//! They are compared byte for byte and read back. A difference means that existing data would be read wrongly: only a
-//! message that was never released may change. To update the files run `BANYAN_GOLDEN=rewrite cargo test -p
-//! banyan-proto`, and read the difference before committing it.
+//! The bytes are compared exactly and decoded again. A difference means that existing data would be misread, so only a
+//! message that was never released may change. To update the files, run
+//! `BANYAN_GOLDEN=rewrite cargo test -p banyan-proto` and review the diff before committing it.
 
 mod onem2m;
 
@@ -95,7 +95,7 @@ fn logs_votes_and_memberships_are_written_byte_for_byte() {
 }
 
 #[test]
-fn records_of_keys_are_written_byte_for_byte() {
+fn key_records_are_written_byte_for_byte() {
     message("keys.kmr", &kmr());
     message("keys.connection", &connection());
     let alias = vec!["meter".to_owned()];
@@ -107,7 +107,7 @@ fn records_of_keys_are_written_byte_for_byte() {
 }
 
 #[test]
-fn commands_of_keys_are_written_byte_for_byte() {
+fn key_commands_are_written_byte_for_byte() {
     for (name, kind) in keys_commands() {
         let command = v1::KeysCommand { at_ms: AT.0, kind: Some(kind) };
         message(&format!("keys_command.{name}"), &command);
@@ -193,7 +193,7 @@ fn token() -> v1::TokenRecord {
 }
 
 #[test]
-fn the_directory_is_written_byte_for_byte() {
+fn cluster_metadata_is_written_byte_for_byte() {
     let nodes = [NodeId(1), NodeId(2), NodeId(3)];
     let map = ShardMap { epoch: 9, ..ShardMap::found(4, &nodes, 3) };
     let member = |node: u64| v1::NodeInfo {
@@ -282,7 +282,7 @@ fn the_directory_is_written_byte_for_byte() {
 }
 
 #[test]
-fn a_shard_that_is_split_is_written_byte_for_byte() {
+fn a_split_is_written_byte_for_byte() {
     let part = v1::Part {
         child: 5,
         at: 1 << 63,
@@ -293,12 +293,12 @@ fn a_shard_that_is_split_is_written_byte_for_byte() {
         merge: None,
     };
     let entry = check("part", part_to_bytes(part.clone()));
-    assert!(is_part(&entry), "it is known by how it begins");
+    assert!(is_part(&entry), "a step is recognized by its prefix");
     assert_eq!(entry_from_bytes(entry), Ok(Entry::Part(part)));
     for (_, operation) in operations() {
         let id = RequestId::default();
         let command = Command { id, at: AT, entity: Entity(String::new()), operation, hops: 0, trace: None };
-        assert!(!is_part(&command_to_bytes(&command)), "and no command begins so: {command:?}");
+        assert!(!is_part(&command_to_bytes(&command)), "no command has that prefix: {command:?}");
     }
     let step = |step| {
         let parting = v1::Parting { child: 5, at: 1 << 63, step: Some(step) };
@@ -340,7 +340,7 @@ fn a_merge_is_written_byte_for_byte() {
     ] {
         let merge = Some(v1::MergeStep { since: 300, kind: Some(kind) });
         let part = v1::Part { records_max: 2_000, bytes_max: 1 << 22, merge, ..Default::default() };
-        assert!(is_part(&check(name, part_to_bytes(part))), "{name}: it is known by how it begins");
+        assert!(is_part(&check(name, part_to_bytes(part))), "{name}: a step is recognized by its prefix");
     }
     let closed = v1::Territory { first: 7, last: 9, closed_since: 300, ..Default::default() };
     message("territory.closed", &closed);
@@ -358,7 +358,7 @@ fn a_merge_is_written_byte_for_byte() {
 
 /// A release must read everything that earlier releases wrote.
 #[test]
-fn what_each_release_wrote_is_read() {
+fn data_from_every_release_is_readable() {
     for (release, files) in files::of_all_releases() {
         for (name, text) in files {
             let Some(name) = name.strip_suffix(".hex") else { continue };
@@ -394,12 +394,12 @@ fn read(name: &str, bytes: Bytes) -> Result<(), ConversionError> {
         ("vote", _) => as_is::<v1::Vote>(bytes),
         ("stored_membership", _) => as_is::<v1::StoredMembership>(bytes),
         ("snapshot_meta", _) => as_is::<v1::SnapshotMeta>(bytes),
-        _ => panic!("nobody knows what {name} is"),
+        _ => panic!("unknown golden file {name}"),
     }
 }
 
 #[test]
-fn a_field_of_a_later_release_is_not_passed_over() {
+fn a_field_of_a_later_release_is_not_ignored() {
     for name in ["command.create", "command.expire", "directory_command.drain", "keys_command.sweep"] {
         let files = files::of_all_releases();
         let known = octets(&files[env!("CARGO_PKG_VERSION")][&format!("{name}.hex")]);
@@ -412,7 +412,7 @@ fn a_field_of_a_later_release_is_not_passed_over() {
 
 /// Every file belongs to a message above.
 #[test]
-fn the_folder_holds_exactly_the_golden_files() {
+fn the_directory_holds_exactly_the_golden_files() {
     let mut expected: BTreeSet<String> =
         operations().iter().chain(&onem2m::operations()).map(|(n, _)| format!("command.{n}")).collect();
     expected.extend(records().iter().chain(&onem2m::records()).map(|(n, _)| format!("record.{n}")));
@@ -965,7 +965,7 @@ fn standing() -> LiveAnnouncement {
     }
 }
 
-/// Returns a representation with a value of each kind, which no type has.
+/// Returns a representation with a value of every kind, which no real resource type has.
 fn every_value() -> Representation {
     let element = Element {
         namespace: "urn:vendor".to_owned(),

@@ -1,4 +1,4 @@
-//! Bytes that this release did not write.
+//! Decoding of bytes that this release did not write.
 
 use super::strategy;
 use crate::{convert::*, v1};
@@ -11,7 +11,7 @@ use banyan_model::{
 };
 use proptest::prelude::*;
 
-/// Reads bytes as each of the messages, to find panics and endless loops.
+/// Decodes bytes as every message type, to find panics and infinite loops.
 fn read_all(bytes: &Bytes) {
     let _ = record_from_bytes(bytes.clone());
     let _ = command_from_bytes(bytes.clone());
@@ -28,12 +28,12 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 1_000, ..ProptestConfig::default() })]
 
     #[test]
-    fn no_octets_make_the_reader_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+    fn arbitrary_bytes_never_panic_the_decoder(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
         read_all(&bytes.into());
     }
 
     #[test]
-    fn no_change_of_a_message_makes_the_reader_panic(
+    fn a_corrupted_message_never_panics_the_decoder(
         command in strategy::command(),
         record in strategy::record(),
         changes in proptest::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..6),
@@ -49,7 +49,7 @@ proptest! {
     }
 
     #[test]
-    fn what_a_request_may_hold_can_be_stored(request in strategy::request()) {
+    fn any_accepted_request_body_can_be_stored(request in strategy::request()) {
         if let Ok(RequestPrimitive { body: Body::Representation(body), .. }) =
             request_from_bytes(request_to_bytes(&request))
         {
@@ -60,7 +60,7 @@ proptest! {
 }
 
 #[test]
-fn a_depth_bomb_is_refused() {
+fn a_depth_bomb_is_rejected() {
     // Struct.fields, Field.value, Value.struct: each wraps the previous one.
     let mut bytes = Vec::new();
     while bytes.len() < 10_000 {
@@ -77,7 +77,7 @@ fn a_depth_bomb_is_refused() {
 }
 
 #[test]
-fn a_request_is_no_deeper_than_what_it_becomes_may_be() {
+fn a_request_too_deeply_nested_to_store_is_rejected() {
     let element = |depth: usize| {
         (1..depth)
             .fold(Element::default(), |inner, _| Element { children: vec![inner], ..Element::default() })
@@ -115,7 +115,7 @@ fn a_request_is_no_deeper_than_what_it_becomes_may_be() {
 }
 
 #[test]
-fn an_unsound_target_is_refused() {
+fn an_invalid_target_is_rejected() {
     for segment in ["", ".", "..", "a\0", &"x".repeat(257)] {
         let target = Path::from_segments(vec!["applications".to_owned(), segment.to_owned()]);
         let request = RequestPrimitive { target, ..request(Body::None) };
@@ -128,7 +128,7 @@ fn an_unsound_target_is_refused() {
 }
 
 #[test]
-fn what_a_later_release_wrote_is_malformed_rather_than_misread() {
+fn data_from_a_later_release_is_rejected_rather_than_misread() {
     let value = Some(v1::Value { kind: Some(v1::value::Kind::Long(1)) });
     let attributes = vec![v1::Field { name: "attributeOfALaterRelease".to_owned(), value: value.clone() }];
     let container = |attributes| v1::Representation { r#type: "container".to_owned(), attributes };
@@ -196,7 +196,7 @@ fn what_a_later_release_wrote_is_malformed_rather_than_misread() {
         let read = command_from_bytes(command.encode_to_vec().into());
         assert_eq!(read.map_err(|malformed| malformed.to_string()), Err(said.to_owned()));
     }
-    // An operation and a kind of record whose numbers this release lacks.
+    // An operation and a record kind with field numbers that this release does not know.
     let mut bytes = command(None).encode_to_vec();
     prost::encoding::encode_key(90, prost::encoding::WireType::Varint, &mut bytes);
     bytes.push(1);
@@ -212,7 +212,7 @@ fn what_a_later_release_wrote_is_malformed_rather_than_misread() {
 }
 
 #[test]
-fn contents_are_slices_of_what_was_read() {
+fn decoded_contents_are_slices_of_the_input() {
     let bytes = Bytes::from(vec![7_u8; 4_096]);
     let content = Content { content_type: None, bytes, form: ContentForm::Binary };
     let mut representation = banyan_model::Representation::new(banyan_model::ResourceType::ContentInstance);

@@ -1,7 +1,7 @@
-//! All messages of the descriptors, stored or sent, in `messages.txt`: one line with all fields, and one for each
-//! alternative. A new message or field needs a new line, and a changed number or type fails the test.
+//! Golden encodings of all stored and sent messages, in `messages.txt`: one line with all fields, and one for each
+//! oneof variant. A new message or field needs a new line, and a changed number or type fails the test.
 //!
-//! The value of a field follows from its number and type, so the lines of older releases need no further explanation.
+//! A field's value is derived from its number and type, so the lines of older releases are self-describing.
 
 use super::files;
 use crate::{convert::fields::FIELDS, v1};
@@ -10,7 +10,7 @@ use prost::{DecodeError, Message};
 use prost_reflect::{DescriptorPool, DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, Value};
 use std::collections::BTreeMap;
 
-// MESSAGES: name and `again` of each message.
+// Defines `MESSAGES`: the name and the `again` function of each message.
 include!("../../generated/messages.rs");
 
 type Again = fn(Bytes) -> Result<Vec<u8>, DecodeError>;
@@ -38,7 +38,7 @@ fn value(field: &FieldDescriptor) -> Value {
         Kind::Double => Value::F64(number.into()),
         Kind::String => Value::String(format!("text {number}")),
         Kind::Bytes => Value::Bytes(Bytes::from(vec![0xff, number as u8])),
-        // Its message has lines of its own.
+        // The nested message has its own lines.
         Kind::Message(message) => Value::Message(DynamicMessage::new(message)),
         Kind::Enum(values) => {
             let first = values.values().map(|value| value.number()).find(|number| *number != 0);
@@ -48,7 +48,7 @@ fn value(field: &FieldDescriptor) -> Value {
     if field.is_list() { Value::List(vec![one.clone(), one]) } else { one }
 }
 
-/// True for a field of which only one alternative can be set.
+/// True if the field is a variant of a oneof.
 fn is_alternative(field: &FieldDescriptor) -> bool {
     field.containing_oneof().is_some_and(|oneof| !oneof.is_synthetic())
 }
@@ -71,7 +71,7 @@ fn lines(message: &MessageDescriptor) -> Vec<(String, Vec<u8>)> {
 }
 
 #[test]
-fn the_constants_of_fields_have_the_numbers_of_the_messages() {
+fn field_constants_match_the_proto_files() {
     let pool = pool();
     for (message, field, number) in FIELDS {
         let descriptor = pool.get_message_by_name(&format!("banyan.v1.{message}"));
@@ -92,7 +92,7 @@ fn every_message_has_its_golden_lines() {
 }
 
 #[test]
-fn what_each_release_sent_or_stored_means_the_same_today() {
+fn messages_from_every_release_keep_their_meaning() {
     let pool = pool();
     let generated = BTreeMap::from_iter(MESSAGES.iter().copied());
     for (release, files) in files::of_all_releases() {

@@ -9,39 +9,39 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 300, ..ProptestConfig::default() })]
 
     #[test]
-    fn commands_come_back(command in strategy::command()) {
+    fn commands_round_trip(command in strategy::command()) {
         prop_assert_eq!(command_from_bytes(command_to_bytes(&command)), Ok(command));
     }
 
     #[test]
-    fn records_come_back(record in strategy::record()) {
+    fn records_round_trip(record in strategy::record()) {
         prop_assert_eq!(record_from_bytes(record_to_bytes(&record)), Ok(record));
     }
 
     #[test]
-    fn requests_come_back(request in strategy::request()) {
+    fn requests_round_trip(request in strategy::request()) {
         prop_assert_eq!(request_from_bytes(request_to_bytes(&request)), Ok(request));
     }
 
     #[test]
-    fn responses_come_back(response in strategy::response()) {
+    fn responses_round_trip(response in strategy::response()) {
         prop_assert_eq!(response_from_bytes(response_to_bytes(&response)), Ok(response));
     }
 
     #[test]
-    fn members_come_back(list in strategy::members()) {
+    fn members_round_trip(list in strategy::members()) {
         prop_assert_eq!(members(members_to_wire(&list)), Ok(list));
     }
 
     #[test]
-    fn discoveries_come_back((entity, search, from) in strategy::discovery(), uris: Vec<String>) {
+    fn discoveries_round_trip((entity, search, from) in strategy::discovery(), uris: Vec<String>) {
         let question = discover_to_wire(&entity, &search, from.as_ref(), 7);
         prop_assert_eq!(discovered(discovered_to_wire(uris.clone(), from.as_ref())), (uris, from.clone()));
         prop_assert_eq!(discover(question), Ok((entity, search, from)));
     }
 
     #[test]
-    fn shards_and_maps_come_back(shard in strategy::shard(), map in strategy::shard_map()) {
+    fn shards_and_maps_round_trip(shard in strategy::shard(), map in strategy::shard_map()) {
         prop_assert_eq!(Shard::from(&v1::ShardInfo::from(&shard)), shard);
         let shards = map.shards.iter().map(Into::into).collect();
         let state = v1::DirectoryState { epoch: map.epoch, shards, ..Default::default() };
@@ -50,7 +50,7 @@ proptest! {
 }
 
 #[test]
-fn every_status_and_media_has_a_number_of_its_own() {
+fn every_status_and_media_type_has_a_unique_number() {
     let mut seen = std::collections::BTreeSet::new();
     for &one in super::super::status::ALL {
         assert!(number(one) != 0 && seen.insert(number(one)), "{one:?}");
@@ -63,7 +63,7 @@ fn every_status_and_media_has_a_number_of_its_own() {
 }
 
 #[test]
-fn a_map_with_a_hole_or_an_overlap_is_refused() {
+fn a_map_with_a_gap_or_an_overlap_is_rejected() {
     let shard =
         |first_slot, last_slot| v1::ShardInfo { shard: 1, first_slot, last_slot, ..Default::default() };
     for shards in [

@@ -685,7 +685,7 @@ pub(super) fn members() -> impl Strategy<Value = Vec<(ResourceType, NamedReferen
     vec((resource_type(), reference()), 0..5)
 }
 
-/// Generates a map as the directory founds it.
+/// Generates the initial shard map of a new cluster.
 pub(super) fn shard_map() -> impl Strategy<Value = ShardMap> {
     (1..40_u64, vec(any::<u64>().prop_map(NodeId), 1..6), 1..6_usize, any::<u64>()).prop_map(
         |(count, nodes, factor, epoch)| ShardMap { epoch, ..ShardMap::found(count, &nodes, factor) },
