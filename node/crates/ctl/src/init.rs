@@ -33,7 +33,7 @@ const SERVICE_DATA: &str = "/var/lib/banyan/node";
 /// CA certificates that Debian trusts.
 const PUBLIC_ROOTS: &str = "/etc/ssl/certs/ca-certificates.crt";
 /// A cluster of two members cannot survive the loss of one.
-const FOUNDERS_MIN: usize = 3;
+const INITIAL_MEMBERS_MIN: usize = 3;
 /// The console user's name and password length.
 const PERSON: &str = "operator";
 const PASSWORD_DIGITS: usize = 20;
@@ -44,14 +44,14 @@ pub struct Arguments {
     /// Output directory; created if missing
     #[arg(value_name = "DIR")]
     folder: PathBuf,
-    /// Host name or IP address at which devices reach the SCL; can be repeated. The hosts in --founders, or else
+    /// Host name or IP address at which devices reach the SCL; can be repeated. The hosts in --initial-members, or else
     /// this machine's name, are always included
     #[arg(long = "host", value_name = "HOST", value_parser = host)]
     hosts: Vec<String>,
     /// Host names or IP addresses of three or more initial members. Each gets a directory to copy to /etc/banyan on
     /// that machine
-    #[arg(long, value_name = "HOST,HOST,HOST", value_delimiter = ',', value_parser = host)]
-    founders: Vec<String>,
+    #[arg(long, alias = "founders", value_name = "HOST,HOST,HOST", value_delimiter = ',', value_parser = host)]
+    initial_members: Vec<String>,
 }
 
 /// Parses a host name or IP address without a port. The value is also used as a directory name.
@@ -77,7 +77,7 @@ pub enum InitError {
     #[error(transparent)]
     Files(#[from] NewFilesError),
     /// There are too few initial members, or duplicates.
-    #[error("--founders needs at least {FOUNDERS_MIN} distinct hosts; omit it for a single machine")]
+    #[error("--initial-members needs at least {INITIAL_MEMBERS_MIN} distinct hosts; omit it for a single machine")]
     Founders,
     /// The directory path is not valid UTF-8, so it cannot appear in the settings.
     #[error("the path {} is not valid UTF-8; choose another directory", .0.display())]
@@ -116,14 +116,14 @@ struct Shared {
 pub fn run(arguments: &Arguments) -> Result<(), InitError> {
     let folder = std::path::absolute(&arguments.folder).map_err(InitError::Path)?;
     let machines = arguments.machines(&folder)?;
-    let own = if arguments.founders.is_empty() {
+    let own = if arguments.initial_members.is_empty() {
         let name = host(&machine::host_name()).ok();
         name.into_iter().chain(["localhost", "127.0.0.1"].map(str::to_owned)).collect()
     } else {
-        arguments.founders.clone()
+        arguments.initial_members.clone()
     };
     // The first host is the public name. A single machine may have no name that devices can resolve.
-    let public_uri = match arguments.hosts.first().or(arguments.founders.first()) {
+    let public_uri = match arguments.hosts.first().or(arguments.initial_members.first()) {
         Some(host) => format!("https://{}", address(host, HTTPS_PORT)),
         None => format!("http://{LOCAL_EDGE}"),
     };
@@ -142,18 +142,18 @@ pub fn run(arguments: &Arguments) -> Result<(), InitError> {
         files.extend(machine.files(&shared)?);
     }
     new_files::write(&files, PRIVATE_FOLDER)?;
-    let profile = save_profile(&folder, &machines[0], arguments.founders.first());
+    let profile = save_profile(&folder, &machines[0], arguments.initial_members.first());
     let guide = guide::text(&arguments.folder, &machines, &profile);
     output::print(guide).map_err(|error| CtlError::Print(error).into())
 }
 
 /// Saves a profile for `banyan ctl` and the data commands. Returns the `--profile` option that those commands need, if
 /// any.
-fn save_profile(folder: &Path, first: &Machine, founder: Option<&String>) -> String {
+fn save_profile(folder: &Path, first: &Machine, member: Option<&String>) -> String {
     let at = |name: &str| Some(first.folder.join(name));
     let profile = Profile {
-        edge: Some(match founder {
-            Some(founder) => format!("https://{}", address(founder, HTTPS_PORT)),
+        edge: Some(match member {
+            Some(member) => format!("https://{}", address(member, HTTPS_PORT)),
             None => format!("http://{LOCAL_EDGE}"),
         }),
         edge_ca: at("https-ca.pem"),
@@ -179,22 +179,22 @@ fn save_profile(folder: &Path, first: &Machine, founder: Option<&String>) -> Str
 
 impl Arguments {
     fn machines(&self, folder: &Path) -> Result<Vec<Machine>, InitError> {
-        if self.founders.is_empty() {
+        if self.initial_members.is_empty() {
             let local = format!("127.0.0.1:{NODE_PORT}");
             let home = folder.to_owned();
             return Ok(vec![Machine { folder: home.clone(), home, listen: local.clone(), advertise: local }]);
         }
-        let is_repeated = |(at, founder)| self.founders[..at].contains(founder);
-        if self.founders.len() < FOUNDERS_MIN || self.founders.iter().enumerate().any(is_repeated) {
+        let is_repeated = |(at, member)| self.initial_members[..at].contains(member);
+        if self.initial_members.len() < INITIAL_MEMBERS_MIN || self.initial_members.iter().enumerate().any(is_repeated) {
             return Err(InitError::Founders);
         }
-        let machine = |founder: &String| Machine {
-            folder: folder.join(founder),
+        let machine = |member: &String| Machine {
+            folder: folder.join(member),
             home: SERVICE_SETTINGS.into(),
             listen: format!("0.0.0.0:{NODE_PORT}"),
-            advertise: address(founder, NODE_PORT),
+            advertise: address(member, NODE_PORT),
         };
-        Ok(self.founders.iter().map(machine).collect())
+        Ok(self.initial_members.iter().map(machine).collect())
     }
 }
 
@@ -214,7 +214,7 @@ impl Machine {
             data = data,
             listen = self.listen,
             advertise = self.advertise,
-            founders = shared.nodes,
+            initial_members = shared.nodes,
         );
         // The service package provides this file.
         let has_roots = self.home == Path::new(SERVICE_SETTINGS) || Path::new(PUBLIC_ROOTS).exists();

@@ -6,7 +6,7 @@
 //! listen = "0.0.0.0:7000"            # gRPC for nodes and edges
 //! advertise = "node-0:7000"          # address that peers connect to; default: listen
 //! admin = "0.0.0.0:9090"             # /livez, /readyz, /metrics; default: none
-//! founders = ["node-0:7000", "node-1:7000", "node-2:7000"]
+//! initial_members = ["node-0:7000", "node-1:7000", "node-2:7000"]
 //! # join = ["node-0:7000"]           # to join a running cluster; with both, all nodes may have the same settings
 //!
 //! [tls]                              # mutual TLS; `plaintext = true` instead for a closed network
@@ -58,7 +58,9 @@ pub struct Config {
     /// Failure zone of this node; free text. Default: empty.
     pub zone: String,
     /// `advertise` addresses of all initial members; use the same list on each. Ignored once the node belongs to a
-    /// cluster.
+    /// cluster. `founders` is an alias.
+    #[serde(rename = "initial_members", alias = "founders")]
+    #[documented_fields(rename = "initial_members")]
     pub founders: Vec<String>,
     /// `host:port` of members of the cluster to join; a host may resolve to several addresses. Initial members also
     /// join if the cluster is already running. Ignored unless the node has no cluster or has left it.

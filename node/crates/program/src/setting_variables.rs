@@ -13,6 +13,9 @@ use toml::{Table, Value};
 /// Separates the names of a table and of a setting in it.
 const IN_TABLE: &str = "__";
 
+/// Settings that have two names. A variable with either name overrides both in the file.
+const ALIASES: [[&str; 2]; 1] = [["initial_members", "founders"]];
+
 /// Returns the settings in a file's text, overridden by the environment variables that start with `prefix`, or `None`
 /// if there is no such variable. Logs the variables that match no setting.
 ///
@@ -158,6 +161,9 @@ fn merge<T: DeserializeOwned>(
 /// Sets a value. Returns false if the path leads through a setting that is not a table.
 fn insert(table: &mut Table, path: &str, value: Value) -> bool {
     let Some((parent, rest)) = path.split_once(IN_TABLE) else {
+        for name in ALIASES.iter().filter(|names| names.contains(&path)).flatten() {
+            table.remove(*name);
+        }
         table.insert(path.to_owned(), value);
         return true;
     };
@@ -176,6 +182,7 @@ mod tests {
     #[serde(deny_unknown_fields, default)]
     struct Settings {
         listen: String,
+        #[serde(alias = "initial_members", alias = "founders")]
         nodes: Vec<String>,
         open: bool,
         mid: Mid,
@@ -214,6 +221,14 @@ mod tests {
             mid: Mid { links: "own".to_owned(), sessions_max: 5, idle_ms: 120_000 },
         };
         assert_eq!(merged(file, &variables), Ok(EffectiveSettings { settings, unknown: Vec::new() }));
+    }
+
+    #[test]
+    fn a_variable_overrides_a_setting_under_its_other_name() {
+        for (in_file, variable) in [("founders", "INITIAL_MEMBERS"), ("initial_members", "FOUNDERS")] {
+            let effective = merged(&format!("{in_file} = [\"a:1\"]"), &[(variable, r#"["b:2"]"#)]).unwrap();
+            assert_eq!(effective.settings.nodes, ["b:2"], "{variable}");
+        }
     }
 
     #[test]

@@ -26,7 +26,7 @@ pub struct Arguments {
     #[arg(long, value_name = "ZONE")]
     zone: Option<String>,
     /// host:port of an initial member; repeat the option for each one.
-    #[arg(long = "founder", value_name = "HOST:PORT")]
+    #[arg(long = "initial-member", alias = "founder", value_name = "HOST:PORT")]
     founders: Vec<String>,
     /// host:port of a member of the cluster to join, if that cluster exists; may be repeated.
     #[arg(long, value_name = "HOST:PORT")]

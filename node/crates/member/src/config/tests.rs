@@ -6,7 +6,7 @@ use super::*;
 use crate::delivery;
 use std::{fs, time::Duration};
 
-const SOUND: &str = "data = \"d\"\nlisten = \"127.0.0.1:7000\"\nfounders = [\"127.0.0.1:7000\"]\n";
+const SOUND: &str = "data = \"d\"\nlisten = \"127.0.0.1:7000\"\ninitial_members = [\"127.0.0.1:7000\"]\n";
 const PLAIN: &str = "plaintext = true\n";
 
 fn check(text: &str) -> Result<ValidConfig, String> {
@@ -28,6 +28,15 @@ fn the_smallest_configuration_that_works() {
 }
 
 #[test]
+fn founders_is_an_alias_of_initial_members() {
+    let released = SOUND.replace("initial_members", "founders");
+    let checked = check(&format!("{released}{PLAIN}")).unwrap();
+    assert_eq!(checked.directory.founders, ["127.0.0.1:7000"]);
+    let both = check(&format!("{SOUND}{PLAIN}founders = []")).unwrap_err();
+    assert_eq!(both, "duplicate field `initial_members`");
+}
+
+#[test]
 fn all_nodes_may_have_the_same_settings() {
     let checked = check(&format!("{SOUND}{PLAIN}join = [\"peers:7000\"]")).unwrap();
     assert_eq!(checked.directory.join, ["peers:7000"]);
@@ -42,7 +51,7 @@ fn a_backup_is_restored_by_initial_members() {
         Some(Path::new("b")),
         "the backup is checked only after the store is open"
     );
-    let joins = SOUND.replace("founders", "join");
+    let joins = SOUND.replace("initial_members", "join");
     let refused = check(&format!("restore = \"b\"\n{joins}{PLAIN}")).unwrap_err();
     assert!(refused.starts_with("restore: "), "{refused}");
 }
@@ -79,7 +88,7 @@ fn an_error_names_the_invalid_setting() {
         (&format!("{sound}[tls]\nca = \"a\""), "missing field `certificate`"),
         (&format!("{sound}shards = 0"), "shards: must be between 1 and 4096"),
         (&format!("{sound}shards = -1"), "invalid value"),
-        (&format!("{sound}scl_base = \"m2m\""), "scl_base: must begin with a slash"),
+        (&format!("{sound}scl_base = \"m2m\""), "scl_base: must start with a slash"),
         (&format!("{sound}[placement]\nmoves_per_node_max = 0"), "moves_per_node_max: must not be 0"),
         (&format!("{sound}[placement]\nmoves_max = 0"), "moves_max: must not be 0"),
         (
@@ -144,8 +153,10 @@ fn options_override_the_file() {
     };
     let zones = [&[][..], &["--zone=b"], &["--zone="]].map(|more| with(more).directory.zone);
     assert_eq!(zones, ["a", "b", ""], "an empty --zone overrides the file");
-    let checked = with(&["--listen", "127.0.0.1:1", "--founder", "127.0.0.1:1"]);
-    assert_eq!(checked.listen.port(), 1);
-    assert_eq!(checked.directory.founders, ["127.0.0.1:1"]);
-    assert_eq!(checked.admin.unwrap().port(), 9);
+    for option in ["--initial-member", "--founder"] {
+        let checked = with(&["--listen", "127.0.0.1:1", option, "127.0.0.1:1"]);
+        assert_eq!(checked.listen.port(), 1);
+        assert_eq!(checked.directory.founders, ["127.0.0.1:1"], "{option}");
+        assert_eq!(checked.admin.unwrap().port(), 9);
+    }
 }
