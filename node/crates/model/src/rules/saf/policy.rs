@@ -280,7 +280,7 @@ fn structs<'a>(of: &'a Struct, field: &str) -> impl Iterator<Item = &'a Struct> 
 
 /// Parses a size such as `10M`: digits and a unit, powers of 1024.
 fn octets(text: &str) -> Option<u64> {
-    let (digits, unit) = text.split_at(text.len().checked_sub(1)?);
+    let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
     let power = ["B", "K", "M", "G", "T"].iter().position(|known| *known == unit)?;
     let number: u64 = digits.parse().ok()?;
     Some(number.saturating_mul(1024_u64.pow(u32::try_from(power).ok()?)))
