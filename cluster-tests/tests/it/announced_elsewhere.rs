@@ -1,5 +1,5 @@
-//! Two SCLs that are registered with each other: an announcement appears below the SCL's scl at the other one, follows
-//! the original and is deleted with it. Both SCLs are ours, so they agree on the format.
+//! Two SCLs that are registered with each other. An announced resource appears below the announcing SCL's scl resource
+//! at the other SCL, tracks the original and is deleted with it. Both SCLs run Banyan, so they agree on the format.
 
 use std::time::{Duration, Instant};
 
@@ -10,9 +10,9 @@ use cluster_tests::device::Reply;
 use crate::scl::Scl;
 use crate::support::{alone, expect};
 
-/// Time limit for an announcement in a healthy system on a busy machine.
+/// Timeout for an announcement in a healthy system on a busy machine.
 const WITHIN: Duration = Duration::from_secs(5);
-/// Time that the announcement itself may take.
+/// Maximum latency of the announcement itself.
 const PROMPT: Duration = Duration::from_secs(1);
 
 impl Scl {
@@ -21,7 +21,7 @@ impl Scl {
         let mut device = self.device("/m2m");
         let start = Instant::now();
         let attempt = async || {
-            let reply = device.retrieve(path).await.expect("an answer");
+            let reply = device.retrieve(path).await.expect("a response");
             if is_so(&reply) {
                 return Ok(reply);
             }
@@ -47,7 +47,7 @@ fn named(element: &str, attributes: &str, search: &str, scls: &[&str]) -> String
 }
 
 #[test]
-fn an_application_announced_at_one_scl_lives_and_goes_at_the_other() {
+fn an_announced_application_is_created_updated_and_deleted_at_the_other_scl() {
     alone(Duration::from_secs(180), || async {
         let mut a = Scl::start("scl-a");
         let mut b = Scl::start("scl-b");
@@ -91,7 +91,7 @@ fn an_application_announced_at_one_scl_lives_and_goes_at_the_other() {
         }
         let other = body::container("own", None, None);
         let refused = b.device(&original).create("/m2m/scls/scl-a/containers", &other).await;
-        expect("what is no announcement", 404, refused);
+        expect("a resource that is not an announcement", 404, refused);
 
         expect("update", 200, meter.update(own, &named("application", "", "second", &[&base])).await);
         let is_second = |reply: &Reply| {
@@ -105,8 +105,8 @@ fn an_application_announced_at_one_scl_lives_and_goes_at_the_other() {
         // Announce it again, so that it is deleted with the original.
         expect("announce", 200, meter.update(own, &named("application", "", "third", &[&base])).await);
         b.until(annc, "it is announced again", |reply| reply.status == 200).await;
-        let deleted = meter.delete(own).await.expect("an answer").status;
+        let deleted = meter.delete(own).await.expect("a response").status;
         assert!(matches!(deleted, 200 | 204), "{deleted}");
-        b.until(annc, "it goes with its original", |reply| reply.status == 404).await;
+        b.until(annc, "it is deleted with its original", |reply| reply.status == 404).await;
     });
 }

@@ -1,5 +1,5 @@
-//! Asynchronous requests are carried out exactly once and answered, even if the leader that accepted them is killed
-//! first: each creates one instance, and its response names that instance.
+//! Asynchronous requests are executed exactly once and get a response, even if the leader that accepted them is killed
+//! first. Each request creates one instance, and its response names that instance.
 
 use std::time::Duration;
 
@@ -15,14 +15,14 @@ const REQUESTS: usize = 24;
 const ANSWERED: Duration = Duration::from_secs(15);
 
 #[test]
-fn an_accepted_request_is_carried_out_once_and_answered_after_the_leader_was_killed() {
+fn an_accepted_request_is_executed_once_and_gets_a_response_after_the_leader_is_killed() {
     beside(Duration::from_secs(90), || async {
         let mut cluster = cluster(Config::default()).await;
         let subscriber = Subscriber::start().await;
         let (name, leader, decides) = apart(&cluster).await;
         let (mut device, collection) = application(&cluster, &name).await;
 
-        // No request can be carried out while the responsible node is frozen.
+        // No request can be executed while the leader of the target's shard is frozen.
         cluster.signal_node(decides, Signal::Stop);
         for number in 0..REQUESTS {
             let contact = subscriber.contact(&format!("/answer/{number}"));
@@ -43,7 +43,7 @@ fn an_accepted_request_is_carried_out_once_and_answered_after_the_leader_was_kil
         cluster.kill_node(leader);
         cluster.signal_node(decides, Signal::Continue);
         eprintln!("{answered} of {REQUESTS} had been answered when node-{leader} was killed");
-        assert!(answered < REQUESTS, "the kill comes between acceptance and answer");
+        assert!(answered < REQUESTS, "the kill must happen between acceptance and response");
 
         let mut locations = Vec::new();
         for number in 0..REQUESTS {
@@ -57,7 +57,7 @@ fn an_accepted_request_is_carried_out_once_and_answered_after_the_leader_was_kil
             }
             let location = |body: &str| element(body, "locationHeader").expect("a location").to_owned();
             let own = location(&received[0].body);
-            assert!(received.iter().all(|answer| location(&answer.body) == own), "one answer, however often");
+            assert!(received.iter().all(|answer| location(&answer.body) == own), "duplicate responses agree");
             locations.push(own);
         }
         let stored = expect("instances", 200, device.retrieve(&collection).await);
@@ -79,8 +79,8 @@ fn an_accepted_request_is_carried_out_once_and_answered_after_the_leader_was_kil
     });
 }
 
-/// Returns the name of an application whose asynchronous requests are accepted by another node than the one responsible
-/// for its containers, and both nodes.
+/// Finds an application whose asynchronous requests and containers are in shards with different leaders. Returns its
+/// name, the node that accepts the requests, and the node that executes them.
 async fn apart(cluster: &Cluster) -> (String, usize, usize) {
     for number in 0..100 {
         let name = format!("later{number}");
@@ -93,5 +93,5 @@ async fn apart(cluster: &Cluster) -> (String, usize, usize) {
             return (name, 1, 2);
         }
     }
-    panic!("all of a hundred applications lie in the same shard as what they ask for");
+    panic!("all 100 applications share a shard with their asynchronous request queue");
 }

@@ -1,5 +1,5 @@
-//! A backup is made while the cluster serves requests, and a new cluster of another size is founded from it, although
-//! its founders are killed while they load the data.
+//! A backup is taken while the cluster serves requests. A new cluster of a different size is restored from it, even
+//! though its initial members are killed while they load the data.
 //!
 //! `BANYAN_RESTORE_KILLS` sets the number of kills (4).
 
@@ -94,14 +94,15 @@ async fn representations(cluster: &Cluster, device: &mut Device, paths: &[String
     representations
 }
 
-/// Checks that the stored instances are what each writer had written at some moment after `start`.
+/// Checks that the stored instances are a prefix of each writer's history that includes every write acknowledged before
+/// `start`.
 fn check(histories: &[Vec<Write>], stored: &[String], start: Instant) {
     for (writer, history) in histories.iter().enumerate() {
         let own = format!("w{writer}-");
         let own_contents: Vec<&String> = stored.iter().filter(|content| content.starts_with(&own)).collect();
         let expected: Vec<&String> =
             history.iter().map(|write| &write.content).take(own_contents.len()).collect();
-        assert_eq!(own_contents, expected, "a beginning of what writer {writer} wrote");
+        assert_eq!(own_contents, expected, "a prefix of writer {writer}'s history");
         let before =
             history.iter().filter(|write| write.answer == Answer::Acknowledged && write.answered_at < start);
         let before = before.count();
@@ -113,7 +114,7 @@ fn check(histories: &[Vec<Write>], stored: &[String], start: Instant) {
     }
 }
 
-/// Checks that the restored cluster has all resources, accepts writes and sends notifies.
+/// Checks that the restored cluster has all resources, accepts writes and sends notifications.
 async fn check_restored(
     cluster: &Cluster,
     (paths, before): (&[String], &[String]),
@@ -126,7 +127,7 @@ async fn check_restored(
     let stored = stored_within(&mut measured, collection, LIMIT).await;
     check(histories, &stored, start);
     let tokens = output_of(&["token", "list", "--node", cluster.node_rpc(0)]);
-    assert!(tokens.contains("/m2m/applications/measured"), "the keys' group came along: {tokens}");
+    assert!(tokens.contains("/m2m/applications/measured"), "the key group was restored: {tokens}");
 
     let text = format!("from {}", cluster.node_rpc(0));
     let instances = format!("{OWNER}/containers/c/contentInstances");
@@ -134,18 +135,18 @@ async fn check_restored(
     let result = subscriber
         .wait("/owner", LIMIT, |all| all.iter().any(|notify| notify.contents().contains(&text)))
         .await;
-    assert!(result.is_ok(), "the subscription that was restored is told of {text}");
+    assert!(result.is_ok(), "the restored subscription is notified of {text}");
     let reply = expect("the new one", 200, owner.retrieve(&format!("{instances}/latest")).await);
     assert_eq!(cluster_tests::subscriber::contents(reply.text()), [text]);
 }
 
 #[test]
-fn a_backup_made_under_writes_founds_clusters_of_other_sizes() {
-    let seed = Seed::of("backup::a_backup_made_under_writes_founds_clusters_of_other_sizes");
+fn a_backup_taken_during_writes_restores_clusters_of_other_sizes() {
+    let seed = Seed::of("backup::a_backup_taken_during_writes_restores_clusters_of_other_sizes");
     let kills = value_of("BANYAN_RESTORE_KILLS", 4);
     alone(Duration::from_secs(300 + 10 * kills), || async {
         let mut rng = seed.rng(u64::MAX);
-        let folder = tempfile::tempdir().expect("the temporary folder can be written");
+        let folder = tempfile::tempdir().expect("the temporary directory can be written");
         let backup = folder.path().join("backup");
         let subscriber = Subscriber::start().await;
         let mut old = cluster(Config { keys: true, ..Config::default() }).await;
@@ -160,7 +161,7 @@ fn a_backup_made_under_writes_founds_clusters_of_other_sizes() {
             .await;
         assert!(notified.is_ok(), "everything was notified");
         let before = representations(&old, &mut owner, &paths).await;
-        let old_cluster = old.status(0).await.expect("it answers").node.expect("it says who it is").cluster;
+        let old_cluster = old.status(0).await.expect("a response").node.expect("the status identifies the node").cluster;
 
         let writing = (0..WRITERS)
             .map(|number| Writer::new(number, old.device(device.from()), &collection, seed.rng(number)));
@@ -178,11 +179,11 @@ fn a_backup_made_under_writes_founds_clusters_of_other_sizes() {
         let meanwhile = |write: &&Write| {
             write.answer == Answer::Acknowledged && (start..end).contains(&write.answered_at)
         };
-        assert!(histories.iter().flatten().any(|write| meanwhile(&write)), "writes went on meanwhile");
+        assert!(histories.iter().flatten().any(|write| meanwhile(&write)), "writes continued");
         let sound = format!("{output}\nThe backup is complete and undamaged.\n");
         assert_eq!(output_of(&["verify", path(&backup)]), sound);
         let second_backup = ctl(&["backup", path(&backup), "--node", old.node_rpc(0)]);
-        assert!(!second_backup.status.success(), "a backup is not written over");
+        assert!(!second_backup.status.success(), "a backup is not overwritten");
         old.kill_all();
         drop(old);
 
@@ -192,8 +193,8 @@ fn a_backup_made_under_writes_founds_clusters_of_other_sizes() {
         for nodes in [1, 3] {
             let mut new = Cluster::prepare(binaries::build(), Config { nodes, edges: 1, ..restored.clone() });
             for _ in 0..kills {
-                // Kill at any moment between opening the backup and loading the last replica; each founder may have got
-                // to a different point.
+                // Kill at a random time between opening the backup and loading the last replica. Each initial member
+                // may have reached a different point.
                 new.start_all();
                 tokio::time::sleep(Duration::from_millis(rng.random_range(20..500))).await;
                 new.kill_all();
@@ -202,9 +203,9 @@ fn a_backup_made_under_writes_founds_clusters_of_other_sizes() {
             new.start_all();
             new.wait_ready().await;
             eprintln!("{nodes} nodes restored and ready in {:?}", begin.elapsed());
-            let status = new.status(0).await.expect("it answers");
-            let directory = status.directory.expect("it was founded");
-            assert_ne!(directory.cluster, old_cluster, "a cluster of its own");
+            let status = new.status(0).await.expect("a response");
+            let directory = status.directory.expect("the cluster is initialized");
+            assert_ne!(directory.cluster, old_cluster, "the restored cluster has a new ID");
             assert_eq!(directory.restored.map(|from| from.cluster), Some(old_cluster));
             check_restored(&new, stored_before, writes, &subscriber).await;
             let latest = format!("{OWNER}/containers/c/contentInstances/latest");
@@ -218,11 +219,11 @@ fn a_backup_made_under_writes_founds_clusters_of_other_sizes() {
                 new.leader_among(OWNER, &others).await;
             } else {
                 new.kill_node(0);
-                // The setting may stay, and the backup may be deleted.
-                fs::rename(&backup, folder.path().join("away")).expect("a folder can be renamed");
+                // The `restore` setting may remain after the backup is deleted.
+                fs::rename(&backup, folder.path().join("away")).expect("a directory can be renamed");
                 new.start_node(0);
                 new.wait_node(0).await;
-                fs::rename(folder.path().join("away"), &backup).expect("a folder can be renamed");
+                fs::rename(folder.path().join("away"), &backup).expect("a directory can be renamed");
             }
             eventually(LIMIT, async || match owner.retrieve(&latest).await {
                 Ok(reply) if reply.status == 200 && reply.text() == last => Ok(()),
@@ -233,19 +234,19 @@ fn a_backup_made_under_writes_founds_clusters_of_other_sizes() {
     });
 }
 
-/// Starts a node that must refuse to start and log one of these words.
+/// Checks that the node fails to start and logs all of `words`.
 fn refuses(cluster: &mut Cluster, what: &str, words: &[&str]) {
     let (status, log) = cluster.start_node_to_fail(0, LIMIT);
-    assert_eq!(status.code(), Some(1), "{what}: it ends by itself:\n{log}");
+    assert_eq!(status.code(), Some(1), "{what}: the node must exit with code 1:\n{log}");
     for word in words {
-        assert!(log.contains(word), "{what}: it must say {word:?}:\n{log}");
+        assert!(log.contains(word), "{what}: the log must contain {word:?}:\n{log}");
     }
 }
 
 #[test]
-fn what_cannot_be_restored_is_refused_before_anything_is_written() {
+fn an_invalid_restore_is_rejected_before_anything_is_written() {
     beside(Duration::from_secs(180), || async {
-        let folder = tempfile::tempdir().expect("the temporary folder can be written");
+        let folder = tempfile::tempdir().expect("the temporary directory can be written");
         let backup = folder.path().join("backup");
         let mut one = cluster(Config { shards: 2, ..Config::single() }).await;
         application(&one, "kept").await;
@@ -295,7 +296,7 @@ fn what_cannot_be_restored_is_refused_before_anything_is_written() {
         refuses(&mut new, "an interrupted backup", &["interrupted"]);
         fs::write(&manifest, text).expect("the backup can be written");
 
-        // None of this prevents a correct restore.
+        // The failed attempts do not prevent a valid restore.
         new.start_all();
         new.wait_ready().await;
         let mut device = new.device("/m2m/applications/kept");
@@ -304,7 +305,7 @@ fn what_cannot_be_restored_is_refused_before_anything_is_written() {
 }
 
 #[test]
-fn a_backup_in_an_object_store_is_whole_or_none_and_founds_a_cluster() {
+fn an_object_store_backup_is_atomic_and_restores_a_cluster() {
     beside(Duration::from_secs(120), || async {
         let bucket = Bucket::start().await;
         let place = format!("s3://{BUCKET}/of/monday");
@@ -335,7 +336,7 @@ fn a_backup_in_an_object_store_is_whole_or_none_and_founds_a_cluster() {
         assert_eq!(
             (bucket.names().len(), bucket.open_uploads()),
             (1, 0),
-            "nothing is left that is not whole"
+            "no partial object remains"
         );
         let (success, [_, why]) = ctl(&["verify", &place], None);
         assert!(!success && why.contains("holds no manifest.jsonl"), "{why}");
@@ -361,9 +362,9 @@ fn a_backup_in_an_object_store_is_whole_or_none_and_founds_a_cluster() {
         let mut device = new.device("/m2m/applications/kept");
         expect("what was kept", 200, device.retrieve("/m2m/applications/kept").await);
         let count = fs::read_dir(new.data(0).join("snapshots")).expect("a node has such a folder").count();
-        assert_eq!(count, 0, "what was fetched is gone when it is loaded");
+        assert_eq!(count, 0, "downloaded snapshots are deleted after loading");
 
-        // Its SCLs are looked for in all shards until they are in the index of links.
+        // Until the link index is complete, SCLs are looked up in all shards.
         let mut thief = new.device("/m2m/scls/thief");
         let below = body::scl("thief", &format!("{link}/below"));
         expect("a link below another one", 409, thief.create("/m2m/scls", &below).await);
@@ -371,7 +372,7 @@ fn a_backup_in_an_object_store_is_whole_or_none_and_founds_a_cluster() {
         let is_complete = |list: &str| {
             list.lines().any(|line| line.starts_with("link-index-complete") && line.ends_with("in use"))
         };
-        while !is_complete(&new.ctl(&["feature", "list"], 0).await.expect("it answers")) {
+        while !is_complete(&new.ctl(&["feature", "list"], 0).await.expect("a response")) {
             assert!(begin.elapsed() < Duration::from_secs(60));
             tokio::time::sleep(Duration::from_millis(500)).await;
         }

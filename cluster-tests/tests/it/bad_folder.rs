@@ -1,4 +1,4 @@
-//! A data folder that is corrupt, newer than the program, or in use: the node refuses to start and gives the reason.
+//! If the data directory is corrupt, newer than the binary, or in use, the node fails to start and reports the reason.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,18 +13,18 @@ const WITHIN: Duration = Duration::from_secs(20);
 
 fn files(folder: &Path) -> Vec<PathBuf> {
     let mut paths = Vec::new();
-    for entry in fs::read_dir(folder).expect("a data folder can be read") {
+    for entry in fs::read_dir(folder).expect("a data directory can be read") {
         let path = entry.expect("an entry can be read").path();
         if path.is_dir() { paths.extend(files(&path)) } else { paths.push(path) }
     }
     paths
 }
 
-/// Checks that the node exits with an error within the time limit, and logs one of these words.
+/// Checks that the node exits with an error before the timeout, and logs one of `words`.
 fn refuses(cluster: &mut Cluster, what: &str, words: &[&str]) {
     let (status, log) = cluster.start_node_to_fail(0, WITHIN);
-    assert!(!status.success(), "{what}: it must not end with success");
-    assert_ne!(status.code(), None, "{what}: it must end by itself, not by a signal:\n{log}");
+    assert!(!status.success(), "{what}: the node must fail");
+    assert_ne!(status.code(), None, "{what}: the node must exit, not die from a signal:\n{log}");
     assert_ne!(status.code(), Some(101), "{what}: it must not panic:\n{log}");
     let lower = log.to_lowercase();
     assert!(
@@ -34,7 +34,7 @@ fn refuses(cluster: &mut Cluster, what: &str, words: &[&str]) {
 }
 
 #[test]
-fn an_unusable_data_folder_stops_the_node_with_a_reason() {
+fn an_unusable_data_directory_stops_the_node_with_a_reason() {
     beside(Duration::from_secs(150), || async {
         let mut cluster = cluster(Config { edges: 1, ..Config::default() }).await;
         let (mut device, instances) = application(&cluster, "keeper").await;
@@ -53,7 +53,7 @@ fn an_unusable_data_folder_stops_the_node_with_a_reason() {
             .find(|path| {
                 path.file_name().is_some_and(|name| name.to_string_lossy().to_uppercase().contains("FORMAT"))
             })
-            .expect("the data folder says its format in a file of that name");
+            .expect("the data directory has a format file");
         let text = fs::read_to_string(&header).expect("the format file is text");
         let newer: String = text.chars().map(|c| if c.is_ascii_digit() { '9' } else { c }).collect();
         assert_ne!(text, newer, "the format file holds a number");
@@ -68,7 +68,7 @@ fn an_unusable_data_folder_stops_the_node_with_a_reason() {
                 .max_by_key(|path| fs::metadata(path).map_or(0, |data| data.len()))
                 .unwrap_or_else(|| panic!("the data folder has a file that ends in {victim}"));
             let mut bytes = fs::read(&damaged).expect("the file can be read");
-            // Damage only the beginning of the file, as a disk with a lost track would.
+            // Corrupt only the start of the file, as a disk with a bad track would.
             let end = bytes.len().min(4096);
             for byte in &mut bytes[..end] {
                 *byte ^= 0x5a;
@@ -84,7 +84,7 @@ fn an_unusable_data_folder_stops_the_node_with_a_reason() {
         restore(&keep, &data);
         cluster.start_node(0);
         cluster.wait_node(0).await;
-        // A second process on the same folder.
+        // Start a second process on the same directory.
         let second = second_process(&cluster);
         assert!(
             ["in use", "locked", "another process"].iter().any(|word| second.to_lowercase().contains(word)),
@@ -96,8 +96,7 @@ fn an_unusable_data_folder_stops_the_node_with_a_reason() {
     });
 }
 
-/// Starts a second node with the configuration of the first one, except for the ports, and returns its log after it has
-/// ended.
+/// Starts a second node with the first node's configuration, except for the ports, and returns its log after it exits.
 fn second_process(cluster: &Cluster) -> String {
     let config =
         fs::read_to_string(cluster.folder().join("node-0.toml")).expect("the configuration is there");
@@ -113,19 +112,19 @@ fn second_process(cluster: &Cluster) -> String {
         })
         .collect();
     let file = cluster.folder().join("second.toml");
-    fs::write(&file, config).expect("the folder can be written");
+    fs::write(&file, config).expect("the directory can be written");
     let mut command = std::process::Command::new(&binaries::build().node);
     command.args(["node", "--config"]).arg(&file);
     let mut process = cluster_tests::process::Process::start("second", command, cluster.folder())
         .expect("it can be started");
-    let status = process.wait(WITHIN).expect("a node on a folder in use ends");
-    assert!(!status.success() && status.code() != Some(101), "it ends by itself, with an error: {status}");
+    let status = process.wait(WITHIN).expect("a node exits if its directory is in use");
+    assert!(!status.success() && status.code() != Some(101), "the node exits with an error: {status}");
     process.log()
 }
 
 fn copy(from: &Path, to: &Path) {
-    fs::create_dir_all(to).expect("the folder can be made");
-    for entry in fs::read_dir(from).expect("the folder can be read") {
+    fs::create_dir_all(to).expect("the directory can be made");
+    for entry in fs::read_dir(from).expect("the directory can be read") {
         let entry = entry.expect("an entry can be read");
         let target = to.join(entry.file_name());
         if entry.path().is_dir() {
@@ -137,6 +136,6 @@ fn copy(from: &Path, to: &Path) {
 }
 
 fn restore(keep: &Path, data: &Path) {
-    fs::remove_dir_all(data).expect("the folder can be emptied");
+    fs::remove_dir_all(data).expect("the directory can be emptied");
     copy(keep, data);
 }

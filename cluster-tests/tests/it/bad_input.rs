@@ -32,7 +32,7 @@ async fn send(device: &mut Device, bad: &Bad<'_>) -> Reply {
 }
 
 #[test]
-fn bad_input_is_refused_with_a_reason() {
+fn bad_input_is_rejected_with_a_reason() {
     beside(Duration::from_secs(120), || async {
         let cluster = cluster(Config { edges: 1, ..Config::default() }).await;
         let (mut device, instances) = application(&cluster, "sender").await;
@@ -264,11 +264,11 @@ async fn not_http(cluster: &Cluster) {
     match device.raw(b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03 not http\r\n\r\n", false).await {
         Ok(reply) => assert_eq!(reply.status, 400),
         Err(cluster_tests::http::Error::Closed | cluster_tests::http::Error::Broken(_)) => {}
-        Err(error) => panic!("nonsense is answered or cut off, not left waiting: {error}"),
+        Err(error) => panic!("garbage must get a response or a closed connection: {error}"),
     }
 }
 
-/// A request without a requestingEntity is answered 402 (docs/standard/bindings.md 3.2).
+/// A request without a requestingEntity gets 402 (docs/standard/bindings.md 3.2).
 async fn nobody(cluster: &Cluster) {
     let mut device = cluster.device("");
     let reply = expect("no requestingEntity", 402, device.retrieve("/m2m/applications/sender").await);

@@ -1,7 +1,7 @@
-//! A follower that was down for longer than the purged log covers catches up by snapshot while writes continue, and
-//! then counts as a full member: the cluster continues with it when another node dies.
+//! A follower that has fallen behind the purged log catches up by snapshot while writes continue. It then counts as a
+//! full member: the cluster stays available when another node dies.
 //!
-//! `BANYAN_CATCH_UP_WRITES` sets the number of writes that it misses (3,000; the long variant uses 100,000).
+//! `BANYAN_CATCH_UP_WRITES` sets the number of writes that the follower misses (3,000; the long variant uses 100,000).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -69,10 +69,10 @@ fn a_follower_behind_the_purged_log_catches_up_by_snapshot_under_writes() {
             caught_up.snapshots_installed
         );
         assert!(caught_up.snapshots_installed > 0, "the log was purged, so a snapshot was needed");
-        assert!(meanwhile > 0, "writes went on meanwhile");
+        assert!(meanwhile > 0, "writes continued during the catch-up");
         cluster.wait_node(away).await;
 
-        // From now on the majority depends on it.
+        // From now on, the quorum depends on the follower that caught up.
         let other = (0..cluster.len()).find(|&node| node != away && node != leader).expect("three nodes");
         cluster.kill_node(other);
         let at = acknowledged.load(Ordering::Relaxed);
@@ -81,7 +81,7 @@ fn a_follower_behind_the_purged_log_catches_up_by_snapshot_under_writes() {
             progressed.then_some(()).ok_or("with the node that caught up there is a majority")
         })
         .await;
-        // It can also become the leader: the former leader dies after the other node has returned.
+        // That follower can also become the leader: restart the other node, then kill the current leader.
         cluster.start_node(other);
         cluster.wait_node(other).await;
         cluster.kill_node(leader);

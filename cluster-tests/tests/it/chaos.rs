@@ -14,19 +14,19 @@ use cluster_tests::repeat::{Seed, value_of};
 use crate::support::alone;
 
 #[test]
-fn promises_are_kept_whatever_breaks() {
-    let seed = Seed::of("chaos::promises_are_kept_whatever_breaks");
+fn guarantees_hold_under_process_faults() {
+    let seed = Seed::of("chaos::guarantees_hold_under_process_faults");
     chaos(&seed, Fault::OF_PROCESSES.into());
 }
 
 #[test]
-fn promises_are_kept_whoever_does_not_hear_whom() {
-    let seed = Seed::of("chaos::promises_are_kept_whoever_does_not_hear_whom");
+fn guarantees_hold_under_network_faults() {
+    let seed = Seed::of("chaos::guarantees_hold_under_network_faults");
     let others = [Fault::KillLeader, Fault::DrainNode];
     chaos(&seed, Fault::OF_LINES.into_iter().chain(others).collect());
 }
 
-/// A short run draws only a few of all faults, so those that affect subscribers most have a run of their own.
+/// A short run draws only a few faults, so the faults that affect subscribers most get their own run.
 #[test]
 fn subscribers_miss_nothing_while_shards_change_and_edges_fail() {
     let seed = Seed::of("chaos::subscribers_miss_nothing_while_shards_change_and_edges_fail");
@@ -55,15 +55,16 @@ fn chaos(seed: &Seed, kinds: Vec<Fault>) {
         let options = Options { kinds, length, round: Duration::from_secs(60), planted: None };
         let report = run(binaries::build(), options, seed).await;
         eprintln!("{report}");
-        assert!(report.violations.is_empty(), "promises were broken: {:?}", report.violations);
+        assert!(report.violations.is_empty(), "guarantees were violated: {:?}", report.violations);
         for (kind, tally) in &report.operations {
-            assert!(tally.acknowledged > 0, "nobody got through between the faults: {kind}");
+            assert!(tally.acknowledged > 0, "no operation succeeded between the faults: {kind}");
         }
         lies_are_caught(&report.history);
     });
 }
 
-/// Checks that the same history with one forged response is rejected, so that this run would have shown it.
+/// Checks that the checker rejects the same history with one forged response, which shows that this run could have
+/// detected a violation.
 fn lies_are_caught(history: &[Operation]) {
     for (what, lie) in [
         ("a stale read", with_a_stale_read(history)),
@@ -78,7 +79,7 @@ fn lies_are_caught(history: &[Operation]) {
     }
 }
 
-/// Returns the history with its last read changed to a value that was overwritten before the read began.
+/// Returns the history with its last read changed to a value that was overwritten before the read started.
 fn with_a_stale_read(history: &[Operation]) -> Option<Vec<Operation>> {
     let newest_before = |moment: &Operation| {
         history.iter().filter(|write| done_before(write, moment)).max_by_key(|write| write.sent_at)
@@ -116,7 +117,7 @@ fn with_a_value_from_nowhere(history: &[Operation]) -> Option<Vec<Operation>> {
     Some(lie)
 }
 
-/// Returns true if `write` is an acknowledged write to the same register that ended before the other operation began.
+/// Returns true if `write` is an acknowledged write to the same register that completed before `other` started.
 fn done_before(write: &Operation, other: &Operation) -> bool {
     matches!(write.action, Action::Write(_))
         && write.register == other.register

@@ -1,4 +1,4 @@
-//! `banyan ctl check` against a whole cluster: it succeeds, and leaves nothing behind.
+//! `banyan ctl check` against a full cluster succeeds and leaves no resources behind.
 
 use std::process::{Command, Output};
 use std::time::Duration;
@@ -19,7 +19,7 @@ fn ctl(cluster: &Cluster, arguments: &[&str]) -> Output {
 }
 
 #[test]
-fn a_check_does_what_an_application_does_and_leaves_nothing() {
+fn check_acts_as_an_application_and_cleans_up() {
     beside(LIMIT, || async {
         for tokens in [true, false] {
             let cluster = cluster(Config { tokens, ..Config::default() }).await;

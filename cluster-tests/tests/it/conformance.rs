@@ -32,9 +32,9 @@ use self::node::Form;
 use self::play::{Deployment, play};
 use crate::support::{alone, cluster};
 
-/// Number of cases that run at once.
+/// Number of cases that run concurrently.
 const AT_ONCE: usize = 12;
-/// Time limit for a case.
+/// Timeout for a case.
 const CASE_WITHIN: Duration = Duration::from_secs(40);
 const SUITE_WITHIN: Duration = Duration::from_secs(600);
 
@@ -49,13 +49,13 @@ fn one_process_conforms_over_coap() {
 }
 
 async fn run_in_one_process(name: &'static str, coap: Option<String>) {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let edge = format!("127.0.0.1:{}", free_ports(1)[0]);
     let mut command = Command::new(&binaries::build().node);
     command.args(["dev", "--listen", &edge, "--authority", &edge, "--data"]).arg(folder.path().join("data"));
     command.args(coap.iter().flat_map(|address| ["--coap", address]));
     command.env("RUST_LOG", "warn");
-    let mut process = Process::start("dev", command, folder.path()).expect("the program starts");
+    let mut process = Process::start("dev", command, folder.path()).expect("the process starts");
     let mut device = Device::new([edge.clone()], "/m2m").with_timeout(Duration::from_secs(2));
     let until = Instant::now() + Duration::from_secs(60);
     while !device.retrieve("/m2m").await.is_ok_and(|reply| reply.status == 200) {
@@ -115,7 +115,7 @@ async fn run(name: &'static str, edges: Vec<String>, coap: Option<String>) {
     assert!(failures.is_empty(), "{} failures:\n{}", failures.len(), failures.join("\n"));
 }
 
-/// Prints what did not pass and returns the unexpected results.
+/// Prints the cases that did not pass and returns the unexpected results.
 fn report(deployment: &Deployment, results: &[CaseResult], took: Duration) -> Vec<String> {
     let mut not_yet = ledger::not_yet();
     if deployment.coap.is_some() {
@@ -133,7 +133,7 @@ fn report(deployment: &Deployment, results: &[CaseResult], took: Duration) -> Ve
             (Err(_), None) => "FAILED",
         };
         *counts.entry(word).or_default() += 1;
-        // More than a thousand lines that say "passed" would hide the others.
+        // More than a thousand "passed" lines would hide the others.
         if word != "passed" {
             println!("{word:<20} {form:?} {:>6} ms  {:<10} {}", took.as_millis(), case.clause, case.name);
         }

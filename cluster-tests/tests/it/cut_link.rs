@@ -1,4 +1,4 @@
-//! The link between a gateway and its NSCL is cut. Requests of applications to the other side are accepted, stored, and
+//! The link between a gateway and its NSCL is cut. Application requests to the other side are accepted, stored, and
 //! delivered exactly once and in order after the link is repaired, even if a process was killed in the meantime.
 //!
 //! `BANYAN_CUT_SECONDS` sets the duration of the cut (20). The test needs root and network namespaces, and is skipped
@@ -24,7 +24,7 @@ use cluster_tests::subscriber::contents;
 use crate::support::{cluster, expect, waiting};
 
 const WITHIN: Duration = Duration::from_secs(45);
-/// Time limit from the repair until everything has arrived; the actual time is printed.
+/// Timeout from the repair until all requests have arrived. The actual time is printed.
 const ARRIVED_WITHIN: Duration = Duration::from_secs(240);
 const ID: &str = "gw-cut";
 const URI: &str = "http://gw-cut.example.com";
@@ -46,22 +46,22 @@ enum KilledProcess {
 }
 
 #[test]
-fn what_is_asked_while_the_link_is_down_arrives_once_and_in_order() {
+fn requests_sent_while_the_link_is_down_arrive_once_and_in_order() {
     cut_link(Cut::Down, KilledProcess::Nobody);
 }
 
 #[test]
-fn what_is_asked_while_packets_are_lost_arrives_once_and_in_order() {
+fn requests_sent_while_packets_are_dropped_arrive_once_and_in_order() {
     cut_link(Cut::Silent, KilledProcess::Nobody);
 }
 
 #[test]
-fn what_is_asked_while_the_link_is_down_outlives_the_gateway() {
+fn requests_sent_while_the_link_is_down_survive_a_gateway_crash() {
     cut_link(Cut::Down, KilledProcess::Gateway);
 }
 
 #[test]
-fn what_is_asked_while_packets_are_lost_outlives_the_leader_that_holds_it() {
+fn requests_sent_while_packets_are_dropped_survive_a_leader_crash() {
     cut_link(Cut::Silent, KilledProcess::Leader);
 }
 
@@ -84,7 +84,7 @@ async fn run(mut place: Place, cut: Cut, killed: KilledProcess, lasts: Duration)
     };
     let mut nscl = cluster(config).await;
     import_key(&nscl).await;
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let mut gateway = Gateway::start(folder.path(), &place, &nscl);
     gateway.wait_registered(&nscl).await;
     prepare(&gateway, &nscl).await;
@@ -118,7 +118,7 @@ async fn run(mut place: Place, cut: Cut, killed: KilledProcess, lasts: Duration)
     }
     tokio::time::sleep_until((start + lasts).into()).await;
     for sender in &mut senders {
-        let reply = sender.send(0).await.expect("an answer");
+        let reply = sender.send(0).await.expect("a response");
         assert_eq!(reply.status, 202, "{} has an answer during the cut: {}", sender.name, reply.text());
     }
     shows_what_waits(&nscl);
@@ -152,12 +152,12 @@ async fn run(mut place: Place, cut: Cut, killed: KilledProcess, lasts: Duration)
             sender.is_done(number, mended).await;
         }
     }
-    // Wait for duplicates: a message that was not confirmed is handed out again after ten seconds.
+    // Wait for duplicates: an unacknowledged message is redelivered after ten seconds.
     tokio::time::sleep(Duration::from_secs(12)).await;
     let arrived = arrived(&gateway, &nscl).await;
     let expected = |name: &str| (0..REQUESTS).map(|number| said(name, number)).collect::<Vec<_>>();
     let all = METERS.iter().chain(&READERS).map(|name| ((*name).to_owned(), expected(name)));
-    assert_eq!(arrived, all.collect(), "once, and in order of each\n{}", gateway.process.log());
+    assert_eq!(arrived, all.collect(), "exactly once, in order per sender\n{}", gateway.process.log());
     let count: usize = arrived.values().map(Vec::len).sum();
     eprintln!(
         "cut {cut:?} for {} s, killed {killed:?}: accepted {accepted}, arrived {count}; last at the NSCL {:.1} s after the \
@@ -183,7 +183,7 @@ fn shows_what_waits(nscl: &Cluster) {
     eprintln!("{stdout}");
 }
 
-/// Returns everything that has arrived, by sender, in stored order.
+/// Returns the contents that have arrived, by sender, in stored order.
 async fn arrived(gateway: &Gateway, nscl: &Cluster) -> BTreeMap<String, Vec<String>> {
     let mut all: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for (mut owner, container) in [
@@ -248,7 +248,7 @@ impl Sender {
         self.device.request("POST", &self.target, &headers, instance.as_bytes()).await
     }
 
-    /// Repeats a request until it is accepted, as a device does whose gateway or edge does not respond.
+    /// Retries a request until it is accepted, as a device would if its gateway or edge did not respond.
     async fn is_accepted(&mut self, number: u32, gateway: &Gateway) {
         let start = Instant::now();
         loop {
@@ -292,8 +292,8 @@ async fn import_key(nscl: &Cluster) {
     assert_eq!(imported.refused, [""]);
 }
 
-/// Creates applications on both sides; the first one on each side has a container in which those on the other side may
-/// create instances.
+/// Creates applications on both sides. The first application on each side has a container in which the other side's
+/// applications may create instances.
 async fn prepare(gateway: &Gateway, nscl: &Cluster) {
     let nscl_uri = format!("http://{}", nscl.edges()[0]);
     let sides: [(_, [&str; 2], [&str; 2], &str); 2] = [
@@ -331,7 +331,7 @@ struct Gateway {
 impl Gateway {
     fn start(folder: &Path, place: &Place, nscl: &Cluster) -> Gateway {
         let kmr = folder.join("kmr.hex");
-        std::fs::write(&kmr, "17".repeat(32)).expect("the folder can be written");
+        std::fs::write(&kmr, "17".repeat(32)).expect("the directory can be written");
         let dia = format!("{}:{PORT}", place.lan_address());
         let text = format!(
             "data = \"{}\"\nlisten = \"{dia}\"\nscl_id = \"{ID}\"\npublic_uri = \"{URI}\"\nopen = true\n\
@@ -345,16 +345,16 @@ impl Gateway {
             "43".repeat(16),
             kmr.display(),
         );
-        std::fs::write(folder.join("gateway.toml"), &text).expect("the folder can be written");
+        std::fs::write(folder.join("gateway.toml"), &text).expect("the directory can be written");
         Gateway { dia, process: Gateway::process(folder, place) }
     }
 
-    /// Starts the gateway; the same folder means the same gateway.
+    /// Starts the gateway. Reusing the directory restarts the same gateway.
     fn process(folder: &Path, place: &Place) -> Process {
         let mut command: Command = place.command(&binaries::build().node);
         command.arg("gateway").arg("--config").arg(folder.join("gateway.toml"));
         command.env("RUST_LOG", "info,banyan::gateway=debug,banyan::delivery=debug");
-        Process::start("gateway", command, folder).expect("the program starts")
+        Process::start("gateway", command, folder).expect("the process starts")
     }
 
     fn device(&self, from: &str) -> Device {

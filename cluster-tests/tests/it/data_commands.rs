@@ -1,4 +1,4 @@
-//! `banyan ls`, `get`, `put`, `tail` and `rm` against a `banyan dev`, as somebody types them.
+//! `banyan ls`, `get`, `put`, `tail` and `rm` against `banyan dev`, as a user would type them.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write};
@@ -16,7 +16,7 @@ use crate::support::beside;
 const LIMIT: Duration = Duration::from_secs(180);
 const READY_WITHIN: Duration = Duration::from_secs(60);
 
-/// A running `banyan dev`, and a user of it.
+/// A running `banyan dev` and a user's home directory.
 struct Trial {
     home: TempDir,
     edge: String,
@@ -25,7 +25,7 @@ struct Trial {
 
 impl Trial {
     async fn start() -> Trial {
-        let home = tempfile::tempdir().expect("a temporary folder");
+        let home = tempfile::tempdir().expect("a temporary directory");
         let mut command = Command::new(&binaries::build().node);
         command.args(["dev", "--listen", "0"]);
         let dev = Process::start("dev", command, home.path()).expect("it can be started");
@@ -47,7 +47,7 @@ impl Trial {
         command
     }
 
-    /// Runs a command that gets `input`.
+    /// Runs a command with `input` on stdin.
     fn run(&self, arguments: &str, input: &str) -> Output {
         let file = self.home.path().join("input");
         fs::write(&file, input).expect("a file can be written");
@@ -55,7 +55,7 @@ impl Trial {
         self.command(arguments).stdin(input).output().expect("it can be run")
     }
 
-    /// Returns what a command prints that succeeds.
+    /// Runs a command that must succeed, and returns its stdout.
     #[track_caller]
     fn prints(&self, arguments: &str, input: &str) -> String {
         let output = self.run(arguments, input);
@@ -64,7 +64,7 @@ impl Trial {
         String::from_utf8(output.stdout).expect("text")
     }
 
-    /// Runs a command that fails, and checks its exit code and the reason.
+    /// Runs a command that must fail, and checks its exit code and error message.
     #[track_caller]
     fn fails(&self, arguments: &str, code: i32, reason: &str) {
         let output = self.run(arguments, "");
@@ -116,7 +116,7 @@ fn data_is_stored_listed_read_and_deleted() {
 }
 
 #[test]
-fn what_goes_wrong_is_a_sentence_and_an_exit_code() {
+fn errors_have_a_message_and_an_exit_code() {
     beside(LIMIT, || async {
         let trial = Trial::start().await;
         trial.prints("put meter/power -5", "");
@@ -132,7 +132,7 @@ fn what_goes_wrong_is_a_sentence_and_an_exit_code() {
         trial.fails("get meter/power -o json --profile none", 1, "{\"error\":\"there is no profile none");
         trial.prints("profile add wrong --edge http://127.0.0.1:9 --from meter", "");
         let mut get = trial.command("get meter/power --profile wrong -o raw");
-        // The variable goes before the profile.
+        // The environment variable takes precedence over the profile.
         assert_eq!(get.output().expect("it can be run").stdout, b"1\n-5\n");
         let by_profile = get.env_remove("BANYAN_EDGE").output().expect("it can be run");
         assert_eq!(by_profile.status.code(), Some(3));
@@ -165,7 +165,7 @@ fn a_tail_waits_for_its_container() {
 }
 
 #[test]
-fn a_tail_shows_values_as_they_arrive_and_ends_with_its_reader() {
+fn tail_prints_values_as_they_arrive_and_exits_when_stdout_closes() {
     beside(LIMIT, || async {
         let trial = Trial::start().await;
         trial.prints("put meter/power 1", "");
@@ -179,7 +179,7 @@ fn a_tail_shows_values_as_they_arrive_and_ends_with_its_reader() {
         drop(lines);
         trial.prints("put meter/power 4", "");
         let status = eventually(READY_WITHIN, async || {
-            tail.try_wait().expect("it can be waited for").ok_or("it goes on without a reader")
+            tail.try_wait().expect("it can be waited for").ok_or("tail still runs after stdout was closed")
         })
         .await;
         assert!(status.success(), "{status}");

@@ -1,6 +1,6 @@
-//! The introductory scenario of ETSI M2M: a network application and a gateway register, rights are set, measurements
-//! are stored in containers, the application subscribes and is notified, a second application is refused, gets READ
-//! permission, and reads. Every body is checked against the official schema.
+//! The introductory ETSI M2M scenario: a network application and a gateway register, permissions are set, measurements
+//! are stored in containers, and the application subscribes and is notified. A second application is rejected, gets
+//! READ permission, and reads. Every body is validated against the official schema.
 
 mod newer_values;
 
@@ -18,7 +18,7 @@ const OPERATOR: &str = "/m2m/applications/operator";
 const MANUFACTURER: &str = "/m2m/applications/manufacturer";
 
 #[test]
-fn the_teaching_flow_works_through_both_edges() {
+fn the_introductory_scenario_works_through_both_edges() {
     beside(Duration::from_secs(120), || async {
         let cluster = cluster(Config::default()).await;
         let subscriber = Subscriber::start().await;
@@ -33,7 +33,7 @@ fn the_teaching_flow_works_through_both_edges() {
             operator.create("/m2m/applications", &body::application("operator", None)).await,
         );
         schema::assert_valid("application", reply.text());
-        let location = reply.header("location").expect("a create answers where").to_owned();
+        let location = reply.header("location").expect("a Location header").to_owned();
         assert!(
             location.starts_with("http://") && location.ends_with(OPERATOR),
             "Location {location} is absolute"
@@ -93,7 +93,7 @@ fn the_teaching_flow_works_through_both_edges() {
             .unwrap_or_else(|got| panic!("the last measurement was not notified: {got:#?}"));
         let contents: Vec<String> =
             received.iter().flat_map(|notification| notification.contents()).collect();
-        assert_eq!(contents, ["12.1", "12.4", "12.9"], "each once, for nothing broke");
+        assert_eq!(contents, ["12.1", "12.4", "12.9"], "no duplicates without faults");
         for notification in &received {
             assert_eq!(notification.status_code, "STATUS_OK");
             assert!(notification.subscription.ends_with(&format!("{meter}/subscriptions/watch")));
@@ -109,10 +109,10 @@ fn the_teaching_flow_works_through_both_edges() {
             manufacturer.create("/m2m/applications", &body::application("manufacturer", None)).await,
         );
         let latest = format!("{meter}/latest");
-        // The right does not name this application, so it may not even learn that the container exists.
+        // The accessRight does not list this application, so it may not even learn that the container exists.
         let reply = expect("the manufacturer is refused", 404, manufacturer.retrieve(&latest).await);
         refusal("refused manufacturer", "STATUS_NOT_FOUND", &reply);
-        // A holder without the flag may know of the resource, and gets a clear refusal.
+        // A permission holder without the flag may know that the resource exists, so it gets an explicit error.
         let reply = expect(
             "the operator may not write",
             401,
@@ -121,13 +121,13 @@ fn the_teaching_flow_works_through_both_edges() {
         refusal("refused operator", "STATUS_PERMISSION_DENIED", &reply);
 
         let update = body::access_right(None, &[own, reader(&[OPERATOR, MANUFACTURER])], &owner);
-        let reply = gateway.update(&metering, &update).await.expect("an answer");
+        let reply = gateway.update(&metering, &update).await.expect("a response");
         assert!(matches!(reply.status, 200 | 204), "the right is updated: {} {}", reply.status, reply.text());
 
         // A guarantee of the architecture: the change takes effect everywhere within a second.
         let until = std::time::Instant::now() + Duration::from_secs(3);
         let reply = loop {
-            let reply = manufacturer.retrieve(&latest).await.expect("an answer");
+            let reply = manufacturer.retrieve(&latest).await.expect("a response");
             if reply.status == 200 || std::time::Instant::now() > until {
                 break reply;
             }

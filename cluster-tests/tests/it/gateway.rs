@@ -1,5 +1,5 @@
-//! A real gateway and its NSCL: the gateway registers, can be read through the NSCL and writes to it, survives a change
-//! of the NSCL's leaders and its own restart, and deregisters.
+//! A real gateway and its NSCL. The gateway registers, is readable through the NSCL, writes to the NSCL, survives an
+//! NSCL failover and its own restart, and deregisters.
 
 use std::path::Path;
 use std::process::Command;
@@ -18,10 +18,10 @@ use cluster_tests::subscriber::contents;
 
 use crate::support::{alone, beside, cluster, expect};
 
-/// Time limit for a change on a busy machine, including a failover.
+/// Timeout for a change on a busy machine, including a failover.
 const WITHIN: Duration = Duration::from_secs(45);
-/// Short enough for refreshes during the test, and long enough for a failover on a busy machine: an expired
-/// registration is made again, and is missing for a moment.
+/// Short enough for refreshes during the test, and long enough for a failover on a busy machine. An expired
+/// registration is recreated, but is briefly missing.
 const LIFETIME_MS: u64 = 24_000;
 const ID: &str = "gw-42";
 const URI: &str = "http://gw-42.example.com";
@@ -29,7 +29,7 @@ const METER: &str = "/m2m/applications/meter";
 const READER: &str = "/m2m/applications/reader";
 const OWN: &str = "/m2m/scls/gw-42";
 
-/// The way in which the NSCL reaches the gateway.
+/// How the NSCL reaches the gateway.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Reach {
     Poc,
@@ -43,13 +43,13 @@ struct Gateway {
 }
 
 impl Gateway {
-    /// Starts a gateway that listens on `address`. The same folder means the same gateway.
+    /// Starts a gateway that listens on `address`. Reusing the directory restarts the same gateway.
     fn start(folder: &Path, address: &str, nscl: &Cluster, reach: Reach) -> Gateway {
         let text = Gateway::settings(ID, folder, address, nscl, reach);
         Gateway::start_with(folder, address, &text)
     }
 
-    /// Returns settings for plain text, over the edges' general listeners.
+    /// Returns settings for a plaintext uplink to the edges' general listeners.
     fn settings(id: &str, folder: &Path, address: &str, nscl: &Cluster, reach: Reach) -> String {
         let edges = nscl.edges();
         // An address without a listener.
@@ -74,7 +74,7 @@ impl Gateway {
     /// Starts a gateway with a root key, behind NAT.
     fn start_by_key(folder: &Path, address: &str, nscl: &Cluster) -> Gateway {
         let kmr = folder.join("kmr.hex");
-        std::fs::write(&kmr, "17".repeat(32)).expect("the folder can be written");
+        std::fs::write(&kmr, "17".repeat(32)).expect("the directory can be written");
         let node = "42".repeat(16);
         let kmr = kmr.display().to_string();
         let key = format!("[key]\nnode_id = {node:?}\nindex = 1\nkmr_file = {kmr:?}\n");
@@ -113,11 +113,11 @@ impl Gateway {
 
     fn start_with(folder: &Path, address: &str, text: &str) -> Gateway {
         let file = folder.join("gateway.toml");
-        std::fs::write(&file, text).expect("the folder can be written");
+        std::fs::write(&file, text).expect("the directory can be written");
         let mut command = Command::new(&binaries::build().node);
         command.args(["gateway", "--config", &file.display().to_string()]);
         command.env("RUST_LOG", "info,banyan::gateway=debug");
-        let process = Process::start("gateway", command, folder).expect("the program starts");
+        let process = Process::start("gateway", command, folder).expect("the process starts");
         Gateway { dia: address.to_owned(), admin: None, process }
     }
 
@@ -153,9 +153,9 @@ async fn registered(gateway: &Gateway, nscl: &Cluster) {
     let scl = until(gateway, nscl.device(OWN), OWN, "it is registered", online).await;
     assert_eq!(body::element(scl.text(), "link"), Some(format!("{URI}/m2m").as_str()));
     let is_there = |reply: &Reply| reply.status == 200;
-    // An scl without onlineStatus counts as online, and its link is called.
+    // An scl without onlineStatus counts as online, and requests go to its link.
     let way = format!("{OWN}/m2mPocs/mid");
-    until(gateway, nscl.device(OWN), &way, "the NSCL knows the way to it", is_there).await;
+    until(gateway, nscl.device(OWN), &way, "the NSCL has its point of contact", is_there).await;
     let local =
         until(gateway, gateway.device("/m2m"), "/m2m/scls/nscl", "the reverse resource is there", is_there)
             .await;
@@ -198,7 +198,7 @@ async fn prepare(gateway: &Gateway, nscl: &Cluster) {
     expect("container", 201, reader.create(&format!("{READER}/containers"), &container).await);
 }
 
-/// The meter measures; the reader reads the value through the NSCL, and the meter writes to the reader through its
+/// The meter stores a value, which the reader reads through the NSCL. The meter then writes to the reader through its
 /// gateway.
 async fn both_ways(gateway: &Gateway, nscl: &Cluster, value: &str) {
     let mut meter = gateway.device(METER);
@@ -231,14 +231,14 @@ async fn both_ways(gateway: &Gateway, nscl: &Cluster, value: &str) {
 
 async fn life(reach: Reach) {
     let mut nscl = cluster(Config::default()).await;
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let address = format!("127.0.0.1:{}", free_ports(1)[0]);
     let mut gateway = Gateway::start(folder.path(), &address, &nscl, reach);
     registered(&gateway, &nscl).await;
     prepare(&gateway, &nscl).await;
     both_ways(&gateway, &nscl, "one").await;
 
-    // Announcements use the same path.
+    // Announcements use the same uplink.
     let announced = format!(
         "<m2m:container xmlns:m2m=\"http://uri.etsi.org/m2m\" m2m:id=\"public\"><m2m:announceTo>\
          <m2m:activated>true</m2m:activated><m2m:sclList><reference>http://{}/m2m</reference></m2m:sclList>\
@@ -251,7 +251,7 @@ async fn life(reach: Reach) {
     until(&gateway, nscl.device(OWN), &format!("{OWN}/containers/publicAnnc"), "it is announced", is_there)
         .await;
 
-    // Kill the leader of the scl: the registration stays and is refreshed.
+    // Kill the leader of the scl's shard. The registration survives and is refreshed.
     let before = expect("read the scl", 200, nscl.device(OWN).retrieve(OWN).await);
     let expires = |reply: &Reply| body::element(reply.text(), "expirationTime").map(str::to_owned);
     let leader = nscl.leader(OWN).await;
@@ -262,45 +262,45 @@ async fn life(reach: Reach) {
     nscl.start_node(leader);
     nscl.wait_node(leader).await;
 
-    // After a kill and a restart, the gateway finds its registration and its tree.
+    // After a kill and a restart, the gateway recovers its registration and its tree.
     gateway.process.kill().expect("a child can be killed");
     gateway = Gateway::start(folder.path(), &address, &nscl, reach);
     registered(&gateway, &nscl).await;
     until(&gateway, gateway.device(METER), METER, "its tree is there", |reply| reply.status == 200).await;
     both_ways(&gateway, &nscl, "three").await;
 
-    // A registration that the NSCL has lost is made again.
+    // The gateway registers again if the NSCL has lost its registration.
     let mut scl = nscl.device(OWN);
-    let deleted = scl.delete(OWN).await.expect("an answer").status;
+    let deleted = scl.delete(OWN).await.expect("a response").status;
     assert!(matches!(deleted, 200 | 204), "{deleted}");
     registered(&gateway, &nscl).await;
     both_ways(&gateway, &nscl, "four").await;
 
     gateway.process.signal(Signal::Terminate).expect("a running child takes a signal");
-    let ended = gateway.process.wait(WITHIN).expect("a gateway that is asked to leave ends");
+    let ended = gateway.process.wait(WITHIN).expect("the gateway exits on SIGTERM");
     assert!(ended.success(), "{}", gateway.process.log());
     let mut scl = nscl.device(OWN);
-    expect("it has left", 404, scl.retrieve(OWN).await);
+    expect("the gateway has deregistered", 404, scl.retrieve(OWN).await);
 }
 
 #[test]
-fn a_gateway_that_can_be_called_lives_with_its_nscl() {
+fn a_directly_reachable_gateway_registers_survives_failures_and_deregisters() {
     beside(Duration::from_secs(300), || life(Reach::Poc));
 }
 
 #[test]
-fn a_gateway_behind_nat_lives_with_its_nscl() {
+fn a_gateway_behind_nat_registers_survives_failures_and_deregisters() {
     beside(Duration::from_secs(300), || life(Reach::Polling));
 }
 
 /// A device application requests a resource at another gateway, whose address only the NSCL knows.
 async fn to_another() {
     let nscl = cluster(Config::default()).await;
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let start = |id: &str, reach| {
         let address = format!("127.0.0.1:{}", free_ports(1)[0]);
         let folder = folder.path().join(id);
-        std::fs::create_dir(&folder).expect("the folder can be written");
+        std::fs::create_dir(&folder).expect("the directory can be written");
         Gateway::start_with(&folder, &address, &Gateway::settings(id, &folder, &address, &nscl, reach))
     };
     let gateway = start(ID, Reach::Poc);
@@ -309,7 +309,7 @@ async fn to_another() {
     let is_there = |reply: &Reply| reply.status == 200;
     let scl = "/m2m/scls/gw-43";
     let way = "/m2m/scls/gw-43/m2mPocs/mid";
-    until(&other, nscl.device(scl), way, "it is registered, and the way to it", is_there).await;
+    until(&other, nscl.device(scl), way, "it is registered with a point of contact", is_there).await;
 
     let lamp = "/m2m/applications/lamp";
     let mut owner = other.device(lamp);
@@ -323,7 +323,8 @@ async fn to_another() {
 
     let mut meter = gateway.device(METER);
     expect("the meter", 201, meter.create("/m2m/applications", &body::application("meter", None)).await);
-    // Small devices leave out the port. That is no address which the NSCL may know.
+    // Small devices omit the port. The gateway must not treat such a Host as a remote address and forward it to the
+    // NSCL.
     let portless = format!("GET {METER} HTTP/1.1\r\nHost: 127.0.0.1\r\nFrom: {METER}\r\n\r\n");
     expect("a Host without its port", 200, meter.raw(portless.as_bytes(), false).await);
     for (value, path) in [
@@ -336,7 +337,7 @@ async fn to_another() {
         let read = expect("read at the other gateway", 200, read(&mut meter, &latest).await);
         assert_eq!(read.text(), value);
     }
-    // A request that its own gateway stores takes the same path.
+    // A store-and-forward request takes the same route.
     let headers = [
         ("content-type", "application/xml"),
         ("X-etsi-correlationID", "later"),
@@ -347,7 +348,7 @@ async fn to_another() {
     let start = Instant::now();
     loop {
         let instance = body::content_instance(None, "later");
-        let reply = meter.request("POST", path, &headers, instance.as_bytes()).await.expect("an answer");
+        let reply = meter.request("POST", path, &headers, instance.as_bytes()).await.expect("a response");
         if reply.status == 201 {
             break;
         }
@@ -364,7 +365,7 @@ async fn to_another() {
 }
 
 #[test]
-fn a_gateway_leaves_what_it_does_not_know_to_its_nscl() {
+fn a_gateway_forwards_requests_for_unknown_scls_to_its_nscl() {
     beside(Duration::from_secs(300), to_another);
 }
 
@@ -392,7 +393,7 @@ async fn by_key() {
     let Some(keys_answer::Kind::Imported(imported)) = imported else { panic!("{imported:?}") };
     assert_eq!(imported.refused, [""]);
 
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let address = format!("127.0.0.1:{}", free_ports(1)[0]);
     let gateway = Gateway::start_by_key(folder.path(), &address, &nscl);
     registered(&gateway, &nscl).await;
@@ -418,16 +419,16 @@ async fn by_key() {
     let admin = gateway.admin.clone().expect("it has one");
     assert!(is_ready(&admin).await, "{}", gateway.process.log());
 
-    // After its root key is revoked, the gateway is disconnected at once, and stays so.
+    // Revoking the root key disconnects the gateway immediately and permanently.
     let revoke = RevokeKeys { node: NODE.to_vec().into(), index: Some(1), source: "test".to_owned() };
     nscl.keys(keys_question::Kind::Revoke(revoke)).await;
     let revoked = Instant::now();
     while sessions(&nscl).await > 0.0 {
-        assert!(revoked.elapsed() < Duration::from_secs(1), "sessions stand after a second");
+        assert!(revoked.elapsed() < Duration::from_secs(1), "sessions are still open after a second");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     while is_ready(&admin).await {
-        // The registration lives longer, so this is not caused by its expiry.
+        // The registration lifetime is longer than this timeout, so expiry cannot be the cause.
         assert!(revoked.elapsed() < WITHIN / 6, "it is ready without a key\n{}", gateway.process.log());
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
@@ -436,7 +437,7 @@ async fn by_key() {
 }
 
 #[test]
-fn a_gateway_comes_in_by_its_root_key_and_is_out_without_it() {
+fn a_gateway_authenticates_with_its_root_key_and_is_disconnected_on_revocation() {
     alone(Duration::from_secs(300), by_key);
 }
 
@@ -455,7 +456,7 @@ async fn by_certificate() {
     factory.issue_device("device", 2, &NODE);
     let config = Config { keys: true, devices: Some(factory.folder()), ..Config::default() };
     let nscl = cluster(config).await;
-    // Only the node's name is imported; it has no key yet.
+    // Only the M2M node's name is imported; it has no key yet.
     let key = ProvisionedKey {
         node: NODE.to_vec().into(),
         scl_id: Some(ID.to_owned()),
@@ -466,7 +467,7 @@ async fn by_certificate() {
     let Some(keys_answer::Kind::Imported(imported)) = imported else { panic!("{imported:?}") };
     assert_eq!(imported.refused, [""]);
 
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let address = format!("127.0.0.1:{}", free_ports(1)[0]);
     let mut gateway = Gateway::start_by_certificate(folder.path(), &address, &nscl, &factory);
     registered(&gateway, &nscl).await;
@@ -490,11 +491,11 @@ async fn by_certificate() {
     };
     eventually(WITHIN, attempt).await;
     both_ways(&gateway, &nscl, "three").await;
-    println!("it went on with another key {:?} after the revocation of the first", start.elapsed());
+    println!("the gateway resumed with another key {:?} after the revocation of the first", start.elapsed());
 }
 
 #[test]
-fn a_gateway_gets_its_root_key_by_its_certificate_and_another_one_when_that_is_revoked() {
+fn a_gateway_bootstraps_a_root_key_with_its_certificate_and_again_after_revocation() {
     beside(Duration::from_secs(300), by_certificate);
 }
 
@@ -502,7 +503,7 @@ fn a_gateway_gets_its_root_key_by_its_certificate_and_another_one_when_that_is_r
 fn a_gateway_is_managed_from_its_nscl() {
     beside(Duration::from_secs(120), || async {
         let nscl = cluster(Config::default()).await;
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let address = format!("127.0.0.1:{}", free_ports(1)[0]);
         let program = folder.path().join("manage");
         let record = folder.path().join("said");
@@ -510,7 +511,7 @@ fn a_gateway_is_managed_from_its_nscl() {
             "#!/bin/sh\necho \"$@\" >> {}\ncase \"$2\" in *missing) echo 'no such firmware' >&2; exit 3;; esac\n",
             record.display()
         );
-        std::fs::write(&program, script).expect("the folder can be written");
+        std::fs::write(&program, script).expect("the directory can be written");
         let executable = std::os::unix::fs::PermissionsExt::from_mode(0o755);
         std::fs::set_permissions(&program, executable).expect("its mode can be set");
         let settings = Gateway::settings(ID, folder.path(), &address, &nscl, Reach::Polling);
@@ -521,8 +522,8 @@ fn a_gateway_is_managed_from_its_nscl() {
         let mgmt_objs = format!("/{ID}/scls/mgmtObjs");
         let described = format!("{mgmt_objs}/deviceInfo");
         let is_there = |reply: &Reply| body::element(reply.text(), "deviceLabel") == Some(ID);
-        until(&gateway, nscl.device("/m2m"), &described, "what it is", is_there).await;
-        // It describes itself before it says what it can do.
+        until(&gateway, nscl.device("/m2m"), &described, "its deviceInfo", is_there).await;
+        // The gateway publishes its deviceInfo before its commands.
         let download = format!("{mgmt_objs}/download");
         until(&gateway, nscl.device("/m2m"), &download, "its commands", |reply| reply.status == 200).await;
         let mut operator = nscl.device("/m2m");

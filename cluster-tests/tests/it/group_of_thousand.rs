@@ -1,5 +1,5 @@
-//! A group with 1,000 members over all shards and one unreachable member: there is one aggregated response within the
-//! request's deadline, with a separate status for the unreachable member, in both representations.
+//! Fan-out to a group with 1,000 members across all shards and one unreachable member. One aggregated response arrives
+//! within the request's deadline, with a separate status for the unreachable member, in both representations.
 
 use std::time::{Duration, Instant};
 
@@ -17,7 +17,7 @@ const OWNER: &str = "/m2m/applications/owner";
 const GONE: &str = "http://127.0.0.1:9/gone/applications/pump";
 
 #[test]
-fn a_thousand_members_and_an_unreachable_one_make_one_answer() {
+fn a_thousand_members_and_an_unreachable_one_yield_one_response() {
     alone(Duration::from_secs(420), || async {
         let cluster = cluster(Config { shards: 16, ..Config::default() }).await;
         let mut owner = cluster.device(OWNER);
@@ -53,7 +53,7 @@ fn a_thousand_members_and_an_unreachable_one_make_one_answer() {
             let took = start.elapsed();
             let reply = expect(what, 200, reply);
             eprintln!(
-                "{what} at {} members: one answer of {} octets after {took:?}",
+                "{what} at {} members: one response of {} bytes after {took:?}",
                 members.len(),
                 reply.body.len()
             );

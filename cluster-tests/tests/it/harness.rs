@@ -1,4 +1,4 @@
-//! Tests of the test harness itself, most of them with fake programs.
+//! Tests of the test harness itself, most of them with fake binaries.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -13,7 +13,7 @@ use cluster_tests::process::cpu_time;
 
 use crate::support::{application, beside, cluster, expect};
 
-/// Creates a program that reads `admin` from its configuration and answers every request there with 200.
+/// Creates a fake binary that listens on the `admin` address in its configuration and responds to every request with 200.
 fn pretender(folder: &Path) -> Binaries {
     let load = env!("CARGO_BIN_EXE_load");
     script(
@@ -27,15 +27,15 @@ fn pretender(folder: &Path) -> Binaries {
 
 fn script(folder: &Path, text: &str) -> Binaries {
     let path = folder.join("program");
-    fs::write(&path, format!("#!/bin/sh\n{text}")).expect("the folder can be written");
+    fs::write(&path, format!("#!/bin/sh\n{text}")).expect("the directory can be written");
     fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).expect("the script is ours");
     Binaries { node: path.clone(), edge: path }
 }
 
 #[test]
-fn members_are_awaited_killed_started_again_and_never_left_behind() {
+fn processes_are_awaited_killed_restarted_and_cleaned_up() {
     beside(Duration::from_secs(60), || async {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let mut cluster = Cluster::start(&pretender(folder.path()), Config::default()).await;
         let admins = cluster.node_admins();
         assert_eq!(cluster.pids().len(), 5);
@@ -66,21 +66,21 @@ fn members_are_awaited_killed_started_again_and_never_left_behind() {
 
 #[test]
 #[should_panic(expected = "disk on fire")]
-fn a_program_that_ends_early_fails_the_test_with_its_log() {
+fn a_process_that_exits_early_fails_the_test_with_its_log() {
     beside(Duration::from_secs(60), || async {
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        let data = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
+        let data = tempfile::tempdir().expect("a temporary directory");
         let config = Config { folder: Some(data.path().to_owned()), ..Config::default() };
         Cluster::start(&script(folder.path(), "echo disk on fire; exit 3\n"), config).await;
     });
 }
 
 #[test]
-fn instances_are_read_in_parts_if_they_are_too_much_for_one_answer() {
+fn instances_are_read_in_parts_if_they_exceed_one_response() {
     beside(Duration::from_secs(60), || async {
         let cluster = cluster(Config::default()).await;
         let (mut device, collection) = application(&cluster, "measured").await;
-        // An answer has at most 16 MiB.
+        // A response is limited to 16 MiB.
         let contents: Vec<String> = (0..20).map(|n| format!("{n:02}").repeat(500_000)).collect();
         for content in &contents {
             let instance = body::content_instance(None, content);

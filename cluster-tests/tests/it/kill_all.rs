@@ -1,4 +1,4 @@
-//! All processes are killed at once during writes: after a restart, every acknowledged instance exists.
+//! All processes are killed simultaneously during writes. After a restart, every acknowledged instance exists.
 //!
 //! `BANYAN_KILL_ALL_ROUNDS` sets the number of rounds (2).
 
@@ -15,8 +15,8 @@ use crate::support::{alone, application, cluster};
 const WRITERS: u64 = 8;
 
 #[test]
-fn killing_everything_at_once_loses_nothing_acknowledged() {
-    let seed = Seed::of("kill_all::killing_everything_at_once_loses_nothing_acknowledged");
+fn killing_all_processes_loses_no_acknowledged_write() {
+    let seed = Seed::of("kill_all::killing_all_processes_loses_no_acknowledged_write");
     let rounds = value_of("BANYAN_KILL_ALL_ROUNDS", 2);
     alone(Duration::from_secs(60 + 60 * rounds), || async {
         let mut cluster = cluster(Config::default()).await;

@@ -13,14 +13,14 @@ use rand::RngExt;
 
 use crate::support::{alone, application, cluster};
 
-/// The longest time without a write that the manual promises.
+/// The longest write outage that the manual guarantees.
 const PROMISED_GAP: Duration = Duration::from_secs(2);
-/// The same for 32 writers, which saturate a debug build on two cores.
+/// The longest write outage with 32 writers, which saturate a debug build on two cores.
 const SATURATED_GAP: Duration = Duration::from_secs(6);
 
 #[test]
-fn kills_of_the_leader_lose_nothing() {
-    let seed = Seed::of("kill_leader::kills_of_the_leader_lose_nothing");
+fn killing_the_leader_loses_no_acknowledged_write() {
+    let seed = Seed::of("kill_leader::killing_the_leader_loses_no_acknowledged_write");
     let kills = value_of("BANYAN_KILLS", banyan_testkit::form::size(3, 10));
     kill_leaders(seed, kills, value_of("BANYAN_KILL_WRITERS", 32), SATURATED_GAP);
 }
@@ -77,8 +77,8 @@ fn kill_leaders(seed: Seed, kills: u64, writers: u64, gap_max: Duration) {
             summary.unknown_there + summary.unknown_absent,
             summary.unknown_there,
         );
-        assert!(summary.acknowledged as u64 > kills * writers, "the writers got through between the kills");
-        assert_eq!(refused, 0, "no write of these is wrong, so none is refused");
+        assert!(summary.acknowledged as u64 > kills * writers, "writes succeeded between the kills");
+        assert_eq!(refused, 0, "all writes are valid, so none is rejected");
         assert!(gap < gap_max, "no write succeeded for {gap:?}");
     });
 }

@@ -1,4 +1,4 @@
-//! A root collection with more members than an answer may hold: its notifies list the new ones.
+//! Notifications about a root collection list the new members, even if the collection is too large for one response.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use cluster_tests::subscriber::Subscriber;
 use crate::support::{application, cluster, expect, waiting};
 
 #[test]
-fn a_notify_about_a_large_collection_lists_its_new_member() {
+fn a_notification_about_a_large_collection_lists_its_new_member() {
     waiting(Duration::from_secs(120), || async {
         let cluster = cluster(Config { request: "members_max = 2", ..Config::default() }).await;
         let subscriber = Subscriber::start().await;

@@ -1,5 +1,5 @@
-//! A browser reads a live stream and goes to the other edge when its own is killed; `banyan tail` waits for its own. Both get every
-//! value once and in order, while leaders are killed, too.
+//! A browser reads a live stream and switches to the other edge when its edge is killed; `banyan tail` waits for its
+//! edge to return. Both get every value once and in order, while leaders are also killed.
 
 use std::process::Command;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 use crate::support::{alone, application, cluster};
 
 const PATIENCE: Duration = Duration::from_secs(20);
-/// Without a comment for as long the edge is gone. Edges send one after 15 s.
+/// An edge that sends nothing for this long is considered dead. Edges send a keepalive comment after 15 s.
 const SILENCE_MAX: Duration = Duration::from_secs(16);
 
 /// Reads the stream of one container.
@@ -46,7 +46,7 @@ impl Browser {
         (answer.status() == StatusCode::OK).then(|| answer.into_body())
     }
 
-    /// Reads until the last number has come, and returns all.
+    /// Reads until the last number arrives. Returns all numbers and the connection count.
     async fn read(mut self, mut last: watch::Receiver<Option<u64>>) -> (Vec<u64>, usize) {
         let mut numbers = Vec::new();
         loop {
@@ -58,7 +58,7 @@ impl Browser {
             loop {
                 let part = tokio::select! {
                     part = timeout(SILENCE_MAX, body.next()) => part,
-                    // Perhaps that number is here already.
+                    // The last number may already have arrived.
                     Ok(()) = last.changed() => Ok(Ok(Some(Bytes::new()))),
                 };
                 let Ok(Ok(Some(part))) = part else { break };
@@ -83,9 +83,9 @@ impl Browser {
     }
 }
 
-/// Stores a number, however often that has to be tried.
+/// Stores a number, retrying until the request succeeds.
 async fn store(device: &mut Device, readings: &str, number: u64) {
-    // The time makes a repetition of the request the same batch.
+    // The explicit time makes retries idempotent: they are recognized as the same batch.
     let value = format!(r#"{{"value":{number},"time":{}}}"#, 1_767_607_200_000_u64 + number);
     let headers = [("content-type", "application/json")];
     while !matches!(
@@ -97,7 +97,7 @@ async fn store(device: &mut Device, readings: &str, number: u64) {
     }
 }
 
-/// Stores ascending numbers from 1 on until the end; returns the last one.
+/// Stores ascending numbers, starting at 1, until `end` is set. Returns the last number.
 async fn write(mut device: Device, readings: String, end: watch::Receiver<bool>) -> u64 {
     let mut number = 0;
     while !*end.borrow() {
@@ -108,7 +108,7 @@ async fn write(mut device: Device, readings: String, end: watch::Receiver<bool>)
     number
 }
 
-/// Starts `banyan tail`, which has one edge and waits for it when it is gone.
+/// Starts `banyan tail`, which uses a single edge and waits while that edge is down.
 fn tail(cluster: &Cluster, container: &str, from: &str) -> Process {
     let mut command = Command::new(&binaries::build().node);
     command.args(["tail", container, "-o", "raw", "--from", from]);
@@ -116,7 +116,7 @@ fn tail(cluster: &Cluster, container: &str, from: &str) -> Process {
     Process::start("tail", command, cluster.folder()).expect("it can be started")
 }
 
-/// Waits until it has printed a number, and returns all.
+/// Waits until `tail` has printed `last`, and returns all printed numbers.
 async fn printed(tail: &Process, last: u64) -> Vec<u64> {
     eventually(PATIENCE, async || {
         let log = tail.log();
@@ -141,7 +141,7 @@ fn a_live_stream_has_every_value_once_while_edges_and_leaders_are_killed() {
             path: path.clone(),
             from: device.from().to_owned(),
             connections: 0,
-            // From the first value on, however late the browser is.
+            // Start from the first value, no matter when the browser connects.
             last_event_id: "0-0".to_owned(),
         };
         let (end, ended) = watch::channel(false);
@@ -150,7 +150,7 @@ fn a_live_stream_has_every_value_once_while_edges_and_leaders_are_killed() {
         let writer = tokio::spawn(write(device, path, ended));
         for round in 0..3 {
             sleep(Duration::from_millis(700)).await;
-            // The stream is at the first edge, then at the second one.
+            // The stream alternates between the two edges.
             cluster.kill_edge(round % 2);
             sleep(Duration::from_millis(700)).await;
             let leader = cluster.leader(&instances).await;

@@ -14,7 +14,7 @@ const MEMBERS: usize = 2_500;
 const OWNER: &str = "/m2m/applications/owner";
 
 #[test]
-fn a_long_collection_is_listed_to_its_end() {
+fn a_long_collection_is_listed_completely() {
     alone(Duration::from_secs(420), || async {
         let cluster =
             cluster(Config { shards: 8, nodes: banyan_testkit::form::size(1, 3), ..Config::default() }).await;
@@ -26,7 +26,7 @@ fn a_long_collection_is_listed_to_its_end() {
         let right = body::access_right(Some("r"), &own, &own);
         expect("right", 201, owner.create(&format!("{OWNER}/accessRights"), &right).await);
         let right = format!("{OWNER}/accessRights/r");
-        // The members of the first collection are in one shard, those of the second one in all shards.
+        // The first collection's members are in one shard; the second collection's are spread across all shards.
         let bodies = (0..MEMBERS).map(|n| body::container(&format!("c{n:04}"), None, None));
         create_all(&cluster, OWNER, &containers, bodies).await;
         let bodies = (0..MEMBERS).map(|n| body::application(&format!("m{n:04}"), Some(&right)));
@@ -57,7 +57,7 @@ fn a_long_collection_is_listed_to_its_end() {
             let in_xml = xml.text().matches("<m2m:namedReference id=").count();
             assert_eq!(in_xml, ids.len(), "{collection}: both representations list the same");
 
-            // sclBase's collections learn of new members with a delay.
+            // sclBase's collections are updated asynchronously, so the eTag may still change.
             let mut etag = xml.header("etag").expect("an eTag").to_owned();
             let same = loop {
                 let same = owner.request("GET", collection, &[("if-none-match", &etag)], b"").await;
@@ -69,7 +69,7 @@ fn a_long_collection_is_listed_to_its_end() {
                 }
             };
             expect("nothing new", 304, same);
-            // A single list, and an attribute, which lists no members.
+            // Read only the member list, then a single attribute, which includes no members.
             let alone = owner.retrieve(&format!("{collection}?attributeAccessor={list}")).await;
             let alone = expect("one list", 200, alone);
             assert_eq!(alone.text().matches("<m2m:namedReference id=").count(), ids.len());

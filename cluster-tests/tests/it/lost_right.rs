@@ -1,5 +1,5 @@
-//! Live streams and subscriptions end soon after their reader has lost the right to read: although their shard sleeps,
-//! although the accessRight is in another shard or on other nodes, and although the leader that should tell of it is
+//! Live streams and subscriptions terminate soon after their reader loses READ permission, even if their shard is
+//! sleeping, the accessRight is in another shard or on other nodes, or the leader that should report the change is
 //! killed.
 
 use std::time::{Duration, Instant};
@@ -22,7 +22,7 @@ const REPLICAS: usize = 3;
 const OWNER: &str = "/m2m/applications/owner";
 const READER: &str = "/m2m/applications/reader";
 
-/// A right of the owner by which these holders may read, too.
+/// Returns an accessRight for the owner that also lets `readers` read.
 fn right(id: Option<&str>, readers: &[&str]) -> String {
     let all = ["READ", "WRITE", "CREATE", "DELETE", "DISCOVER"];
     let own = body::permission("own", &all, &[OWNER]);
@@ -31,7 +31,7 @@ fn right(id: Option<&str>, readers: &[&str]) -> String {
     body::access_right(id, &permissions, &[own])
 }
 
-/// Creates a right of the owner by which the holder may read, and returns its URI.
+/// Creates an accessRight for the owner that also lets `holder` read, and returns its URI.
 async fn grant(cluster: &Cluster, name: &str, holder: &str) -> String {
     let rights = format!("{OWNER}/accessRights");
     let mut owner = cluster.device(OWNER).with_timeout(WITHIN);
@@ -39,8 +39,8 @@ async fn grant(cluster: &Cluster, name: &str, holder: &str) -> String {
     format!("{rights}/{name}")
 }
 
-/// Creates an application under a right, far from that, and returns its path: in another shard, and where there are
-/// more nodes than replicas, with a leader that has no replica of the right.
+/// Creates an application governed by `right` in a different shard, and returns its path. If there are more nodes than
+/// replicas, that shard's leader has no replica of the accessRight.
 async fn application_apart(cluster: &Cluster, name: &str, right: &str) -> String {
     let shard = cluster.shard(OWNER).await;
     for number in 0..100 {
@@ -59,13 +59,14 @@ async fn application_apart(cluster: &Cluster, name: &str, right: &str) -> String
     panic!("no shard is apart from shard {shard}");
 }
 
-/// True if the leader of a path's shard has a replica of another shard.
+/// Returns true if the leader of the shard that owns `path` has a replica of `shard`.
 async fn leader_holds(cluster: &Cluster, path: &str, shard: u64) -> bool {
-    let status = cluster.status(cluster.leader(path).await).await.expect("the leader answers");
+    let status = cluster.status(cluster.leader(path).await).await.expect("a response");
     status.groups.iter().any(|group| group.group == shard)
 }
 
-/// Creates an application under a new right, and subscribes to it as the reader. Returns the right's URI.
+/// Creates an application governed by a new accessRight, and subscribes to it as the reader. Returns the accessRight's
+/// URI.
 async fn subscribe(cluster: &Cluster, subscriber: &Subscriber, name: &str, holder: &str) -> String {
     let uri = grant(cluster, name, holder).await;
     let subscriptions = format!("{}/subscriptions", application_apart(cluster, name, &uri).await);
@@ -76,7 +77,7 @@ async fn subscribe(cluster: &Cluster, subscriber: &Subscriber, name: &str, holde
     uri
 }
 
-/// Waits until the subscriber is told that it may no longer read.
+/// Waits until the subscriber is notified that it has lost READ permission.
 async fn wait_for_end(subscriber: &Subscriber, name: &str, lost: Instant) {
     let ended = subscriber.wait(&format!("/{name}"), WITHIN, |all| all.len() > 1).await;
     let ended = ended.unwrap_or_else(|_| panic!("{name}: the subscription has not ended"));
@@ -97,17 +98,17 @@ async fn watch(cluster: &Cluster, right: &str) -> AnswerBody {
             .header("Accept", "text/event-stream")
             .body(Bytes::new())
             .expect("a request");
-        let answer = client.open(request, WITHIN).await.expect("an answer");
+        let answer = client.open(request, WITHIN).await.expect("a response");
         match answer.status() {
             StatusCode::OK => return answer.into_body(),
-            // The shard is new.
+            // The shard is not ready yet.
             StatusCode::SERVICE_UNAVAILABLE => sleep(POLL).await,
             status => panic!("{status}"),
         }
     }
 }
 
-/// Reads a live stream until it ends for lack of the right.
+/// Reads a live stream until it closes because the permission was revoked.
 async fn wait_for_end_of_stream(mut stream: AnswerBody, lost: Instant) {
     let mut text = Vec::new();
     let reading = async {
@@ -117,19 +118,19 @@ async fn wait_for_end_of_stream(mut stream: AnswerBody, lost: Instant) {
     };
     timeout(WITHIN, reading).await.expect("the stream ends");
     let text = String::from_utf8(text).expect("text");
-    // Whoever may not discover a resource does not learn that it exists.
+    // A client without DISCOVER permission must not learn that the resource exists.
     let end = "event: end\ndata: {\"reason\":\"no such resource\",\"status\":404}\n\n";
     assert!(text.ends_with(end), "{text}");
     eprintln!("the live stream ended {:?} after the loss", lost.elapsed());
 }
 
 async fn revoke(owner: &mut Device, uri: &str) -> Instant {
-    expect("shut out", 200, owner.update(uri, &right(None, &[])).await);
+    expect("revoke", 200, owner.update(uri, &right(None, &[])).await);
     Instant::now()
 }
 
 #[test]
-fn a_lost_right_ends_a_subscription_that_sleeps() {
+fn a_revoked_permission_terminates_a_subscription_in_a_sleeping_shard() {
     alone(Duration::from_secs(180), || async {
         let config = Config { shards: 8, hibernate_after_ms: Some(600), ..Config::default() };
         let mut cluster = cluster(config).await;
@@ -138,7 +139,7 @@ fn a_lost_right_ends_a_subscription_that_sleeps() {
             let application = body::application(name, None);
             expect("register", 201, owner.create("/m2m/applications", &application).await);
         }
-        // A right can be in another shard than a group that it names.
+        // An accessRight and a group that it references can be in different shards.
         let groups = format!("{READER}/groups");
         let readers = body::group("readers", "APPLICATION", &[READER.to_owned()]);
         let mut reader = cluster.device(READER).with_timeout(WITHIN);
@@ -184,10 +185,10 @@ async fn wait_asleep(cluster: &Cluster) {
     eventually(WITHIN, attempt).await;
 }
 
-/// The leaders of the subscription and of the stream cannot see the change in a replica of their own: only the message to
-/// the right's dependents tells them.
+/// The leaders that serve the subscription and the stream have no local replica of the accessRight, so they learn of
+/// the change only from the message to dependent shards.
 #[test]
-fn a_lost_right_is_told_to_nodes_without_a_replica_of_it() {
+fn a_revoked_permission_reaches_nodes_without_a_replica_of_the_access_right() {
     alone(Duration::from_secs(120), || async {
         let config =
             Config { nodes: 5, edges: 1, shards: 10, hibernate_after_ms: Some(600), ..Config::default() };

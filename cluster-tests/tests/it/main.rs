@@ -2,7 +2,7 @@
 //! share the machine: tests that keep all cores busy run alone, the others run in parallel.
 //!
 //! Tests are short by default. Environment variables select the long variants; `docs/testing.md` lists them. A failure
-//! prints its seed, the command that repeats it, the ends of all logs and the location of the data.
+//! prints its seed, the command that reproduces it, the tail of every log and the location of the data.
 
 mod support;
 

@@ -1,5 +1,5 @@
-//! `request.majority_reads`: resources, collections and discoveries are read after a majority has confirmed the leader. That
-//! a leader which is cut off answers nothing then is a test of the raft crate.
+//! `request.majority_reads`: resources, collections and discovery results are read after a quorum has confirmed the
+//! leader. The raft crate tests that a partitioned leader serves no reads in this mode.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use cluster_tests::cluster::Config;
 use crate::support::{application, cluster, expect, waiting};
 
 #[test]
-fn reads_that_ask_a_majority_find_what_was_written() {
+fn quorum_reads_return_what_was_written() {
     waiting(Duration::from_secs(120), || async {
         let mut cluster = cluster(Config { request: "majority_reads = true", ..Config::default() }).await;
         let (mut device, collection) = application(&cluster, "measured").await;

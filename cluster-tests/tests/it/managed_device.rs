@@ -1,5 +1,5 @@
-//! Devices are managed by TR-069: applications read what they are, restart them, update their firmware and change their
-//! parameters, whatever dies meanwhile and however the devices differ from the standard.
+//! Device management over TR-069: applications read device information, reboot devices, update their firmware and
+//! change their parameters, despite process failures and device quirks.
 
 mod accounts;
 mod address;
@@ -35,7 +35,8 @@ use crate::support::{cluster, expect};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// An edge that manages devices: its users are `a`, `b`, ... with the password `open sesame`, each for the scl of its name.
+/// An edge that manages devices. Its users are `a`, `b`, ... with the password `open sesame`; each acts as the scl of
+/// the same name.
 struct Edge {
     process: Option<Process>,
     folder: TempDir,
@@ -47,21 +48,21 @@ struct Edge {
 
 impl Edge {
     async fn start(cluster: &Cluster, users: &[&str]) -> Edge {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let ports = free_ports(2);
         let [http, devices] = [0, 1].map(|at| format!("127.0.0.1:{}", ports[at]));
         let settings = format!(
             "listen = {http:?}\nnodes = {:?}\nplaintext = true\nplaintext_credentials = true\ndevices.listen = {devices:?}\n",
             cluster.node_rpcs()
         );
-        std::fs::write(folder.path().join("edge.toml"), settings).expect("the folder can be written");
+        std::fs::write(folder.path().join("edge.toml"), settings).expect("the directory can be written");
         let mut edge = Edge { process: None, folder, devices, http };
         edge.let_in(users);
         edge.run().await;
         edge
     }
 
-    /// Writes the file of credentials for these users.
+    /// Writes the credentials file for these users.
     fn let_in(&self, users: &[&str]) {
         let login = |user: &&str| {
             format!(
@@ -70,24 +71,24 @@ impl Edge {
         };
         let credentials: String = users.iter().map(login).collect();
         std::fs::write(self.folder.path().join("users.toml"), credentials)
-            .expect("the folder can be written");
+            .expect("the directory can be written");
     }
 
-    /// Starts the process again with further settings.
+    /// Restarts the process with additional settings.
     async fn restart_with(&mut self, settings: &str) {
         self.kill();
         let file = self.folder.path().join("edge.toml");
         let old_settings = std::fs::read_to_string(&file).expect("the file that was written");
-        std::fs::write(file, old_settings + settings).expect("the folder can be written");
+        std::fs::write(file, old_settings + settings).expect("the directory can be written");
         self.run().await;
     }
 
-    /// Starts the process, again if it was killed.
+    /// Starts the process, or restarts it after a kill.
     async fn run(&mut self) {
         let mut command = Command::new(&binaries::build().edge);
         command.arg("--config").arg(self.folder.path().join("edge.toml"));
         command.arg("--credentials").arg(self.folder.path().join("users.toml"));
-        let process = Process::start("edge", command, self.folder.path()).expect("the program starts");
+        let process = Process::start("edge", command, self.folder.path()).expect("the process starts");
         let mut device = Device::new([&self.devices], "");
         let attempt = async || match device.request("POST", "/", &[], b"").await {
             Ok(reply) if reply.status == 401 => Ok(()),
@@ -102,7 +103,7 @@ impl Edge {
         process.kill().expect("it can be killed");
     }
 
-    /// Returns a device of this user.
+    /// Returns the configuration of a device that authenticates as this user.
     fn device(&self, user: &str) -> Config {
         Config {
             edge: self.devices.clone(),
@@ -123,8 +124,8 @@ impl Drop for Edge {
     }
 }
 
-/// Starts a cluster and an edge for one device, and registers the device's scl. Also returns an application that acts in
-/// the name of the scl.
+/// Starts a cluster and an edge for one device, and registers the device's scl. Also returns an application that acts
+/// as the scl.
 async fn start_for_device(user: &str) -> (Cluster, Edge, Device) {
     start_with(cluster::Config::single(), user).await
 }
@@ -141,7 +142,7 @@ async fn start_with(config: cluster::Config, user: &str) -> (Cluster, Edge, Devi
     (cluster, edge, application)
 }
 
-/// Registers an scl and returns an application that acts in its name.
+/// Registers an scl and returns an application that acts as it.
 async fn registered(cluster: &Cluster, id: &str) -> Device {
     let mut scl = cluster.device(&format!("/m2m/scls/{id}"));
     let body = body::scl(id, &format!("http://{id}.example.com/m2m"));
@@ -154,7 +155,7 @@ async fn all_registered(cluster: &Cluster, ids: &[&str]) -> Vec<Device> {
     stream::iter(ids).map(|id| registered(cluster, id)).buffered(4).collect().await
 }
 
-/// Opens a session, and again when an earlier one has left the device something to do.
+/// Runs a session, then follow-up sessions for as long as the device has events to report.
 async fn sessions(device: &CwmpBox, event: &'static str) -> Result<(), SessionError> {
     device.session([event]).await?;
     loop {
@@ -180,7 +181,7 @@ async fn execute(application: &mut Device, command: &str, arguments: &[(&str, &s
     started.header("location").expect("the address of the execInstance").to_owned()
 }
 
-/// Returns status and results of an execInstance.
+/// Returns the status and results of an execInstance.
 async fn outcome(application: &mut Device, instance: &str) -> (String, Vec<(String, String)>) {
     let path = &instance[instance.find("/m2m/").expect("a path of the SCL")..];
     let reply = expect("the execInstance", 200, application.retrieve(path).await);
@@ -192,7 +193,7 @@ async fn outcome(application: &mut Device, instance: &str) -> (String, Vec<(Stri
     (status, elements(reply.text(), "execResultItem").map(item).collect())
 }
 
-/// Waits until a command has ended and returns its results.
+/// Waits until a command has finished and returns its results.
 async fn ended(application: &mut Device, instance: &str) -> Vec<(String, String)> {
     let attempt = async || match outcome(application, instance).await {
         (status, results) if status == "FINISHED" => Ok(results),

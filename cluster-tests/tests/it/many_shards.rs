@@ -10,18 +10,18 @@ use cluster_tests::process::Process;
 use crate::support::{beside, cluster, expect, wait_for_listener};
 
 #[test]
-fn an_edge_with_fewer_places_than_there_are_shards_reaches_other_scls() {
+fn an_edge_with_an_in_flight_limit_below_the_shard_count_reaches_other_scls() {
     beside(Duration::from_secs(150), || async {
         let environment = vec![("BANYAN_EDGE_LIMITS__IN_FLIGHT_MAX", "8".to_owned())];
         let cluster = cluster(Config { edges: 1, shards: 12, environment, ..Config::default() }).await;
         let mut device = cluster.device("/m2m/scls/gw");
-        // Only when all shards have been asked is it known that there is no such SCL.
+        // The edge must query every shard to establish that an SCL does not exist.
         expect("an unknown SCL", 404, device.retrieve("/gw/applications").await);
 
         let address = format!("127.0.0.1:{}", free_ports(1)[0]);
         let mut command = Command::new(env!("CARGO_BIN_EXE_load"));
         command.args(["do-nothing", "--listen", &address]);
-        let gateway = Process::start("gateway", command, cluster.folder()).expect("the program starts");
+        let gateway = Process::start("gateway", command, cluster.folder()).expect("the process starts");
         wait_for_listener(&gateway, &address).await;
         let base = format!("http://{address}/m2m");
         expect("register", 201, device.create("/m2m/scls", &body::scl("gw", &base)).await);

@@ -1,5 +1,5 @@
-//! Nodes join, leave in order, and are lost during writes: no acknowledged instance is lost, no write is refused, and
-//! the output of `banyan ctl` is correct.
+//! Nodes join, leave gracefully, and are lost during writes. No acknowledged instance is lost, no write is rejected,
+//! and the output of `banyan ctl` is correct.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -13,7 +13,7 @@ use cluster_tests::repeat::Seed;
 
 use crate::support::{alone, application, beside, cluster};
 
-/// Time limit for a response to a device; the edge repeats the request internally until then.
+/// Response timeout for a device. The edge retries the request internally in the meantime.
 const PATIENCE: Duration = Duration::from_secs(20);
 const MOVED_WITHIN: Duration = Duration::from_secs(90);
 
@@ -61,11 +61,11 @@ fn application_of(collection: &str) -> &str {
 }
 
 pub(crate) async fn number(cluster: &Cluster, node: usize) -> u64 {
-    let status = cluster.status(node).await.expect("a node that runs answers");
-    status.node.expect("it says who it is").node
+    let status = cluster.status(node).await.expect("a response");
+    status.node.expect("the status identifies the node").node
 }
 
-/// Returns the directory once it satisfies `condition`.
+/// Returns the cluster metadata once it satisfies `condition`.
 pub(crate) async fn directory_once(
     cluster: &Cluster,
     what: &str,
@@ -73,7 +73,7 @@ pub(crate) async fn directory_once(
 ) -> DirectoryState {
     eventually(MOVED_WITHIN, async || match cluster.directory().await {
         Some(state) if condition(&state) => Ok(state),
-        state => Err(format!("waited in vain for {what}: {state:?}")),
+        state => Err(format!("timed out waiting for {what}: {state:?}")),
     })
     .await
 }
@@ -90,14 +90,14 @@ pub(crate) fn rests(state: &DirectoryState) -> bool {
     state.shards.iter().chain(&state.keys).all(|shard| !shard.moving && shard.former.is_empty())
 }
 
-/// Returns the groups, except the directory, of which a node has a replica.
+/// Returns the groups of which a node has a replica, except the metadata group.
 fn groups(status: &NodeStatus) -> BTreeSet<u64> {
     status.groups.iter().map(|group| group.group).filter(|group| *group != 0).collect()
 }
 
 #[test]
-fn nodes_come_and_go_under_load_and_no_request_fails() {
-    let seed = Seed::of("membership::nodes_come_and_go_under_load_and_no_request_fails");
+fn nodes_join_and_leave_under_load_and_no_request_fails() {
+    let seed = Seed::of("membership::nodes_join_and_leave_under_load_and_no_request_fails");
     alone(Duration::from_secs(300), || async {
         // A short log, so that new replicas start with a snapshot.
         let config = Config {
@@ -137,13 +137,13 @@ fn nodes_come_and_go_under_load_and_no_request_fails() {
             assert_eq!(
                 groups(&status),
                 mine.map(|shard| shard.shard).collect(),
-                "what it should have it has"
+                "the node has exactly its assigned replicas"
             );
             let installed: u64 = status.groups.iter().map(|group| group.snapshots_installed).sum();
             assert!(installed > 0, "some replica began with a snapshot");
         }
 
-        // Remove the first two nodes, of which one may lead the directory.
+        // Remove the first two nodes, one of which may lead the metadata group.
         let start = Instant::now();
         for node in [0, 1] {
             let id = number(&cluster, node).await;
@@ -165,7 +165,7 @@ fn nodes_come_and_go_under_load_and_no_request_fails() {
             let removed = cluster.ctl(&["node", "remove", &format!("{id:016x}")], 2).await;
             removed.unwrap_or_else(|why| panic!("node-{node} is not removed: {why}"));
             let status = cluster.wait_end(node, Duration::from_secs(20));
-            assert!(!status.success(), "a node that was removed says so: {status}");
+            assert!(!status.success(), "a removed node exits with an error: {status}");
             assert!(cluster.node_log(node).contains("was removed from the cluster"));
         }
         let shrunk = directory_once(&cluster, "three nodes to be left", |state| {
@@ -185,7 +185,7 @@ fn nodes_come_and_go_under_load_and_no_request_fails() {
             gaps.iter().max()
         );
 
-        // A removed node learns that, and cannot join again.
+        // A removed node detects its removal and cannot rejoin.
         let (status, log) = cluster.start_node_to_fail(0, Duration::from_secs(30));
         assert!(!status.success(), "{status}");
         assert!(log.contains("was removed from the cluster"), "{log}");
@@ -193,15 +193,15 @@ fn nodes_come_and_go_under_load_and_no_request_fails() {
 }
 
 #[test]
-fn a_rolling_restart_costs_no_request() {
-    let seed = Seed::of("membership::a_rolling_restart_costs_no_request");
+fn a_rolling_restart_fails_no_request() {
+    let seed = Seed::of("membership::a_rolling_restart_fails_no_request");
     alone(Duration::from_secs(180), || async {
         let mut cluster = cluster(Config { leader_return_ms: 1_000, ..Config::default() }).await;
         let load = Load::start(&cluster, &seed, 6).await;
         tokio::time::sleep(Duration::from_secs(2)).await;
         for node in 0..cluster.len() {
             let status = cluster.stop_node(node, Duration::from_secs(20));
-            assert!(status.success(), "a node that leaves in order ends with success: {status}");
+            assert!(status.success(), "a graceful shutdown exits with success: {status}");
             cluster.start_node(node);
             cluster.wait_node(node).await;
         }
@@ -221,8 +221,8 @@ fn a_rolling_restart_costs_no_request() {
 }
 
 #[test]
-fn the_replicas_of_a_node_that_does_not_come_back_are_made_elsewhere() {
-    let seed = Seed::of("membership::the_replicas_of_a_node_that_does_not_come_back_are_made_elsewhere");
+fn the_replicas_of_a_lost_node_are_recreated_elsewhere() {
+    let seed = Seed::of("membership::the_replicas_of_a_lost_node_are_recreated_elsewhere");
     beside(Duration::from_secs(180), || async {
         let config = Config { spares: 1, node_gone_after_ms: Some(3_000), ..Config::default() };
         let mut cluster = cluster(config).await;
@@ -244,17 +244,17 @@ fn the_replicas_of_a_node_that_does_not_come_back_are_made_elsewhere() {
         })
         .await;
         eprintln!("replaced {:?} after the kill", start.elapsed());
-        // The node returns after all: its data is obsolete.
+        // The node returns after all, with obsolete data.
         cluster.start_node(0);
         cluster.wait_node(0).await;
-        directory_once(&cluster, "everything to rest", |state| rests(state) && replicas(state).len() == 4)
+        directory_once(&cluster, "all moves to finish", |state| rests(state) && replicas(state).len() == 4)
             .await;
         load.check(&cluster).await;
     });
 }
 
 #[test]
-fn a_leadership_goes_where_an_operator_wants_it_and_returns_by_itself() {
+fn leadership_can_be_transferred_and_returns_after_a_restart() {
     beside(Duration::from_secs(120), || async {
         let mut cluster = cluster(Config { leader_return_ms: 1_000, ..Config::default() }).await;
         let path = "/m2m/applications/measured";
@@ -279,7 +279,7 @@ fn a_leadership_goes_where_an_operator_wants_it_and_returns_by_itself() {
                 "2 nodes would be left for 3 replicas of each shard",
             ),
         ] {
-            let refused = cluster.ctl(&words, 1).await.expect_err("it cannot be");
+            let refused = cluster.ctl(&words, 1).await.expect_err("the command is rejected");
             assert!(refused.contains(why), "{refused}");
         }
     });

@@ -1,5 +1,5 @@
-//! Shards are merged during writes and notifications, the first time without faults and then while a leader is killed: no
-//! acknowledged instance is lost or duplicated, notifies arrive in order, and everything survives a restart of all
+//! Shards are merged during writes and notifications, first without faults and then while a leader is killed. No
+//! acknowledged instance is lost or duplicated, notifications arrive in order, and everything survives a restart of all
 //! processes. A node that joins later has the same data as the others.
 //!
 //! `BANYAN_MERGES` sets the number of merges (3; every third one without faults).
@@ -21,14 +21,14 @@ use rand::RngExt;
 use crate::support::{alone, application, cluster, expect};
 
 const WRITERS: u64 = 8;
-/// Time limit for a response to a device; the edge repeats the request internally until then.
+/// Response timeout for a device. The edge retries the request internally in the meantime.
 const PATIENCE: Duration = Duration::from_secs(20);
 const MERGE_WITHIN: Duration = Duration::from_secs(60);
-/// Time limit for a write that waits for a merge. An idle machine needs less than a second; this is a debug build on two
-/// shared cores, and the actual figure is printed.
+/// Maximum latency of a write that waits for a merge. An idle machine needs less than a second, but the limit allows
+/// for a debug build on two shared cores. The actual figure is printed.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
-/// Waits until no shard moves or is split or merged.
+/// Waits until no move, split or merge is in progress.
 async fn settled(cluster: &Cluster) -> DirectoryState {
     let is_settled = |directory: &DirectoryState| {
         directory.merges.is_empty()
@@ -41,8 +41,8 @@ async fn settled(cluster: &Cluster) -> DirectoryState {
 }
 
 #[test]
-fn two_shards_are_merged_and_nobody_but_a_clock_notices() {
-    let seed = Seed::of("merge::two_shards_are_merged_and_nobody_but_a_clock_notices");
+fn a_shard_merge_only_delays_requests() {
+    let seed = Seed::of("merge::a_shard_merge_only_delays_requests");
     let merges = value_of("BANYAN_MERGES", 3);
     alone(Duration::from_secs(120 + 60 * merges), || async {
         let config = Config { shards: merges + 1, spares: 1, ..Config::default() };
@@ -67,7 +67,7 @@ fn two_shards_are_merged_and_nobody_but_a_clock_notices() {
         let mut peaceful = Vec::new();
         for merge in 0..merges {
             let before = settled(&cluster).await;
-            // Any shard but the first one has another below it.
+            // Every shard except the first has a lower neighbor to merge with.
             let upper = &before.shards[rng.random_range(1..before.shards.len())];
             let number = upper.shard.to_string();
             let start = Instant::now();
@@ -77,7 +77,7 @@ fn two_shards_are_merged_and_nobody_but_a_clock_notices() {
                 peaceful.push((start, Instant::now()));
                 eprint!("{output}");
             } else {
-                // The leader of a shard that writers use: often one of the two.
+                // Kill the leader of a shard that writers use, which is often one of the two being merged.
                 let leader = cluster.leader(&watched[rng.random_range(0..watched.len())].1).await;
                 let other = (leader + 1) % cluster.len();
                 let output = cluster.ctl(&["shard", "merge", &number, "--wait-s", "0"], other).await;
@@ -102,7 +102,7 @@ fn two_shards_are_merged_and_nobody_but_a_clock_notices() {
             eprintln!("merge {merge} took {:?}", start.elapsed());
             tokio::time::sleep(Duration::from_millis(500)).await;
         }
-        // The number of a shard that is gone is not used again.
+        // The number of a removed shard is not reused.
         let output = cluster.ctl(&["shard", "split", "1", "--wait-s", "60"], 0).await;
         eprint!("{}", output.unwrap_or_else(|why| panic!("shard 1 is not split: {why}")));
         let split = settled(&cluster).await;
@@ -120,13 +120,13 @@ fn two_shards_are_merged_and_nobody_but_a_clock_notices() {
         assert!(failed.is_empty(), "writes failed in a merge that nothing disturbed: {failed:?}");
         let pause = during.iter().map(|write| write.answered_at - write.sent_at).max().unwrap_or_default();
         eprintln!(
-            "{} writes; longest in a peaceful merge {pause:?}, longest time without any {:?}",
+            "{} writes; longest during a merge without faults {pause:?}, longest time without any {:?}",
             histories.iter().map(Vec::len).sum::<usize>(),
             longest_gap(&histories),
         );
         assert!(pause < PAUSE_MAX, "a write waited {pause:?} for a merge");
 
-        // Once in the running cluster, and once after a restart of all processes.
+        // Check once in the running cluster, and again after a restart of all processes.
         let mut stored = Vec::new();
         for (history, (device, collection)) in histories.iter().zip(&mut watched) {
             let contents = stored_within(device, collection, PATIENCE).await;
@@ -144,7 +144,7 @@ fn two_shards_are_merged_and_nobody_but_a_clock_notices() {
             });
             let received = received
                 .await
-                .unwrap_or_else(|got| panic!("{last} was never notified; {} notifies arrived", got.len()));
+                .unwrap_or_else(|got| panic!("{last} was never notified; {} notifications arrived", got.len()));
             notifications::check(&received, contents).unwrap_or_else(|violations| panic!("{violations}"));
         }
         cluster.kill_all();
@@ -162,7 +162,7 @@ fn two_shards_are_merged_and_nobody_but_a_clock_notices() {
         drained.unwrap_or_else(|why| panic!("node-0 is not drained: {why}"));
         let compared =
             replicas::check(&replicas_at_rest(&cluster).await).unwrap_or_else(|differ| panic!("{differ}"));
-        eprintln!("{compared} octets are the same at every replica, a new node's included");
+        eprintln!("{compared} bytes are the same at every replica, a new node's included");
         for (contents, (device, collection)) in stored.iter().zip(&mut watched) {
             assert_eq!(stored_within(device, collection, PATIENCE).await, *contents, "{collection}");
         }

@@ -1,10 +1,11 @@
-//! Devices publish by MQTT through both edges while the leader of their shard is killed repeatedly: nothing acknowledged is
-//! lost or doubled, nor is what came with QoS 0, which most devices use.
+//! Devices publish over MQTT through both edges while their shard leader is killed repeatedly. No acknowledged message
+//! is lost or duplicated, and neither is any message with QoS 0, which most devices use.
 //!
 //! `BANYAN_MQTT_KILLS` sets the number of kills (3), `BANYAN_MQTT_CLIENTS` the number of devices (50).
 //!
-//! And clients with kept sessions send messages to each other while leaders and an edge are killed: everything acknowledged
-//! arrives. `BANYAN_MQTT_SECONDS` sets how long (20; 600 in the long variant), `BANYAN_MQTT_PEERS` how many they are (50).
+//! Clients with persistent sessions also exchange messages while leaders and an edge are killed, and every acknowledged
+//! message arrives. `BANYAN_MQTT_SECONDS` sets the duration (20; 600 in the long variant), `BANYAN_MQTT_PEERS` the
+//! number of clients (50).
 
 use std::collections::HashSet;
 use std::io;
@@ -27,9 +28,9 @@ use crate::support::{alone, cluster};
 
 const TOPIC: &str = "measured/data";
 const COLLECTION: &str = "/m2m/applications/measured/containers/data/contentInstances";
-/// Pause of a device after each message. Without an acknowledgement nothing else slows it down.
+/// Delay after each message. With QoS 0, nothing else throttles a device.
 const REST: Duration = Duration::from_millis(200);
-/// As for HTTP, on a machine that does other things, too.
+/// The longest accepted write outage: as for HTTP, with a margin for a busy machine.
 const GAP_MAX: Duration = Duration::from_secs(10);
 
 #[test]
@@ -68,12 +69,12 @@ fn killed_leaders_lose_no_message() {
         let gaps: Vec<Duration> = killed.iter().map(|kill| gap_at(acknowledged, *kill)).collect();
         eprintln!("{} messages stored once; without an answer after a kill: {gaps:?}", summary.acknowledged);
         assert!(gaps.iter().all(|gap| *gap < GAP_MAX), "{gaps:?}");
-        assert!(summary.acknowledged as u64 > kills * clients, "the devices got through between the kills");
+        assert!(summary.acknowledged as u64 > kills * clients, "messages were stored between the kills");
     });
 }
 
-/// Publishes values until `stop` is set, the last one with an acknowledgement. The connection must last, because its edge
-/// does.
+/// Publishes values until `stop` is set, and waits for the acknowledgment of the last one. The connection must stay
+/// open, because its edge is never killed.
 async fn publish_until(
     stop: Arc<AtomicBool>,
     address: String,
@@ -101,7 +102,7 @@ async fn publish_until(
     writes
 }
 
-/// Pause of a peer between two messages.
+/// Delay between two messages from a peer.
 const PEER_REST: Duration = Duration::from_millis(500);
 
 /// The messages that a peer has sent and received.
@@ -109,19 +110,19 @@ const PEER_REST: Duration = Duration::from_millis(500);
 struct Exchange {
     acknowledged: Vec<String>,
     received: HashSet<String>,
-    /// Messages that came more than once.
+    /// Number of duplicate messages.
     repeated: usize,
 }
 
 #[test]
-fn kept_sessions_lose_no_message_when_leaders_and_an_edge_are_killed() {
+fn persistent_sessions_lose_no_message_when_leaders_and_an_edge_are_killed() {
     let seconds = value_of("BANYAN_MQTT_SECONDS", 20);
     let peers = value_of("BANYAN_MQTT_PEERS", 50);
     alone(Duration::from_secs(240 + 2 * seconds), || async {
         let mut cluster = cluster(Config { mqtt: true, ..Config::default() }).await;
         let (stop, stopped) = watch::channel(false);
         let addresses = [cluster.mqtt(0).to_owned(), cluster.mqtt(1).to_owned()];
-        // Nobody sends before all have subscribed.
+        // No peer sends before all have subscribed.
         let all = Arc::new(Barrier::new(usize::try_from(peers).expect("not so many") + 1));
         let exchanges: Vec<_> = (0..peers)
             .map(|number| {
@@ -159,12 +160,12 @@ fn kept_sessions_lose_no_message_when_leaders_and_an_edge_are_killed() {
             assert!(lost.is_empty(), "{number} to the next: {lost:?} of {}", sender.acknowledged.len());
         }
         eprintln!("{acknowledged} messages arrived, {repeated} of them again");
-        assert!(acknowledged as u64 > 2 * peers, "the peers got through between the kills: {acknowledged}");
+        assert!(acknowledged as u64 > 2 * peers, "messages were delivered between the kills: {acknowledged}");
     });
 }
 
-/// Sends messages to the next peer, and receives those of the one before. After `stop`, it waits for the last message that was
-/// sent to it.
+/// Sends messages to the next peer and receives those from the previous one. Once `stopped` is set, waits for the
+/// previous peer's last message.
 async fn exchange(
     addresses: [String; 2],
     number: u64,
@@ -193,7 +194,7 @@ async fn exchange(
     exchange
 }
 
-/// Exchanges messages until both directions have ended.
+/// Exchanges messages until both directions have finished.
 async fn talk(
     peer: &mut Peer,
     next: &str,
@@ -202,7 +203,7 @@ async fn talk(
     stopped: &mut watch::Receiver<bool>,
 ) -> io::Result<()> {
     loop {
-        // One that was not acknowledged goes out again, as clients do.
+        // An unacknowledged message is resent after a reconnect, as real clients do.
         let is_last = *stopped.borrow();
         let content = if is_last { format!("{next} end") } else { format!("{next} {sequence}") };
         peer.send(next, &content).await?;
@@ -232,7 +233,7 @@ async fn talk(
 }
 
 #[test]
-fn a_wildcard_session_that_leaves_before_acknowledging_misses_nothing() {
+fn a_wildcard_session_that_disconnects_before_acknowledging_misses_nothing() {
     alone(Duration::from_secs(120), || async {
         let cluster = cluster(Config { mqtt: true, ..Config::default() }).await;
         let address = cluster.mqtt(0);

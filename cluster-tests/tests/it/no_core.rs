@@ -26,15 +26,15 @@ fn limits_of_core(pid: u32) -> Option<(String, String)> {
 fn an_aborted_process_leaves_no_core() {
     beside(Duration::from_secs(120), || async {
         let binaries = binaries::build();
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let edge = ["--listen", "127.0.0.1:0", "--node", "127.0.0.1:1", "--plaintext", "--open"];
         let programs = [
             ("edge", &binaries.edge, edge.as_slice()),
-            // The same program as node and gateway.
+            // Nodes and gateways use the same binary.
             ("dev", &binaries.node, &["dev", "--verbose", "--listen", "127.0.0.1:0"]),
         ];
         for (name, program, arguments) in programs {
-            // Start the program with a limit that would allow a core dump.
+            // Start the process with a limit that would allow a core dump.
             let mut command = Command::new("sh");
             command.args(["-c", "ulimit -c unlimited; exec \"$@\"", "sh"]).arg(program).args(arguments);
             command.current_dir(folder.path());

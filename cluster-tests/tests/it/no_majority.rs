@@ -1,5 +1,5 @@
-//! A shard without a majority answers 503 with Retry-After before the deadline, to writes and reads, and works again
-//! when the majority has returned.
+//! A shard without a quorum responds to writes and reads with 503 and Retry-After before the deadline, and recovers
+//! when the quorum returns.
 
 use std::time::{Duration, Instant};
 
@@ -15,7 +15,7 @@ use crate::support::{alone, application, cluster, expect};
 const ANSWER_WITHIN: Duration = Duration::from_secs(15);
 
 #[test]
-fn without_a_majority_the_answer_is_503_with_retry_after() {
+fn without_a_quorum_the_response_is_503_with_retry_after() {
     alone(Duration::from_secs(150), || async {
         let mut cluster = cluster(Config { edges: 1, ..Config::default() }).await;
         let (mut device, instances) = application(&cluster, "lonely").await;
@@ -24,7 +24,7 @@ fn without_a_majority_the_answer_is_503_with_retry_after() {
         for node in (0..cluster.len()).filter(|&node| node != leader) {
             cluster.kill_node(node);
         }
-        // The old leader may serve reads until its lease ends; after that neither reads nor writes may succeed.
+        // The old leader may serve reads until its lease expires. After that, neither reads nor writes may succeed.
         tokio::time::sleep(Duration::from_secs(2)).await;
         let latest = format!("{instances}/latest");
         for what in ["write", "read"] {
@@ -37,7 +37,7 @@ fn without_a_majority_the_answer_is_503_with_retry_after() {
             let reply = expect(what, 503, reply);
             assert!(took < ANSWER_WITHIN, "a {what} was answered after {took:?}");
             let seconds =
-                reply.header("retry-after").unwrap_or_else(|| panic!("{what}: 503 says when to come again"));
+                reply.header("retry-after").unwrap_or_else(|| panic!("{what}: 503 without Retry-After"));
             assert!(seconds.parse::<u32>().is_ok_and(|seconds| seconds > 0), "Retry-After: {seconds}");
             assert!(reply.text().contains("STATUS_SERVICE_UNAVAILABLE"), "{}", reply.text());
         }
@@ -49,15 +49,16 @@ fn without_a_majority_the_answer_is_503_with_retry_after() {
     });
 }
 
-/// `/readyz`, the metrics and `banyan ctl` agree that nothing can be served, also by shards that slept when it happened.
+/// `/readyz`, the metrics and `banyan ctl` agree that nothing can be served, even for shards that were sleeping when
+/// the quorum was lost.
 #[test]
-fn every_sign_of_the_node_that_is_left_says_that_there_is_no_leader() {
+fn the_remaining_node_reports_everywhere_that_there_is_no_leader() {
     alone(Duration::from_secs(150), || async {
         let config = Config { edges: 1, hibernate_after_ms: Some(600), ..Config::default() };
         let mut cluster = cluster(config).await;
         cluster.wait_asleep(Duration::from_secs(20)).await;
         let admin = cluster.node_admins()[2].clone();
-        // Longer than a group that is awake may be without a sign of its leader.
+        // Longer than an active group may go without hearing from its leader.
         tokio::time::sleep(Duration::from_secs(4)).await;
         assert!(is_ready(&admin).await, "a node whose shards sleep is ready");
         let groups = banyan_groups(&admin).await;
@@ -67,23 +68,23 @@ fn every_sign_of_the_node_that_is_left_says_that_there_is_no_leader() {
         cluster.kill_node(1);
         let start = Instant::now();
         while is_ready(&admin).await {
-            assert!(start.elapsed() < Duration::from_secs(20), "it calls itself ready without a majority");
+            assert!(start.elapsed() < Duration::from_secs(20), "the node reports ready without a quorum");
             tokio::time::sleep(POLL).await;
         }
         println!("not ready {:?} after the second node was lost", start.elapsed());
-        // Each group is noticed at its own time.
+        // The groups detect the loss at different times.
         tokio::time::sleep(Duration::from_secs(2)).await;
         let mut operator = Device::new([&*admin], "");
         let reply = expect("/readyz", 503, operator.request("GET", "/readyz", &[], b"").await);
         assert!(reply.text().contains("has no leader"), "{}", reply.text());
         let groups = banyan_groups(&admin).await;
         assert_eq!((groups["Leader"], groups["Follower"]), (0.0, 0.0), "{groups:?}");
-        // `BanyanNoLeader` looks at the candidates: the shards, the directory and the keys.
+        // The `BanyanNoLeader` alert counts candidates: here all shards, the metadata group and the key group.
         assert_eq!(groups["Candidate"], cluster.shards() as f64 + 2.0, "{groups:?}");
-        let metrics = Metrics::read(&admin).await.expect("it tells its metrics");
+        let metrics = Metrics::read(&admin).await.expect("the metrics");
         assert_eq!(metrics.sum("banyan_ready"), Some(0.0));
 
-        let status = cluster.ctl(&["status"], 2).await.expect("it answers");
+        let status = cluster.ctl(&["status"], 2).await.expect("a response");
         let count = cluster.shards() + 2;
         let line = format!("attention silent members: 2, groups without a leader: {count}, moving: 0");
         assert!(status.contains(&line), "{line:?} is not in\n{status}");
@@ -91,7 +92,7 @@ fn every_sign_of_the_node_that_is_left_says_that_there_is_no_leader() {
         for node in [0, 1] {
             assert!(missed.contains(cluster.node_rpc(node)), "{status}");
         }
-        let top = cluster.ctl(&["top", "--once"], 2).await.expect("it answers");
+        let top = cluster.ctl(&["top", "--once"], 2).await.expect("a response");
         assert!(top.contains(&format!("{count} groups have no leader")), "{top}");
 
         cluster.start_all();
@@ -100,6 +101,6 @@ fn every_sign_of_the_node_that_is_left_says_that_there_is_no_leader() {
 }
 
 async fn banyan_groups(admin: &str) -> std::collections::BTreeMap<String, f64> {
-    let metrics = Metrics::read(admin).await.expect("a running node tells its metrics");
+    let metrics = Metrics::read(admin).await.expect("the metrics");
     metrics.by_label("banyan_groups", "role")
 }

@@ -1,4 +1,4 @@
-//! A notify about a collection of sclBase lists the new members if there are too many to list all.
+//! A notification about one of sclBase's collections lists the new members if there are too many to list all.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! A subscriber receives every change at least once and in order, although the leader is killed while it delivers the
-//! notifies.
+//! A subscriber receives every change at least once and in order, even if the leader is killed while it delivers the
+//! notifications.
 
 use std::time::Duration;
 
@@ -14,8 +14,8 @@ use rand::RngExt;
 use crate::support::{alone, application, cluster, expect};
 
 #[test]
-fn every_change_is_notified_in_order_across_kills_of_the_leader() {
-    let seed = Seed::of("notify_across_kill::every_change_is_notified_in_order_across_kills_of_the_leader");
+fn every_change_is_notified_in_order_across_leader_kills() {
+    let seed = Seed::of("notify_across_kill::every_change_is_notified_in_order_across_leader_kills");
     let kills = value_of("BANYAN_NOTIFY_KILLS", 3);
     alone(Duration::from_secs(90 + 30 * kills), || async {
         let mut cluster = cluster(Config::default()).await;
@@ -44,7 +44,7 @@ fn every_change_is_notified_in_order_across_kills_of_the_leader() {
             cluster.start_node(leader);
             cluster.wait_node(leader).await;
         }
-        // One error response in between: the courier tries again.
+        // Return errors for a while, so that the dispatcher has to retry.
         subscriber.answer_with(503);
         writer.write(Duration::from_millis(20)).await;
         tokio::time::sleep(Duration::from_millis(500)).await;
@@ -62,7 +62,7 @@ fn every_change_is_notified_in_order_across_kills_of_the_leader() {
                     .any(|notify| notify.contents().contains(&last))
             })
             .await
-            .unwrap_or_else(|got| panic!("{last} was never notified; {} notifies arrived", got.len()));
+            .unwrap_or_else(|got| panic!("{last} was never notified; {} notifications arrived", got.len()));
         let repeated =
             notifications::check(&received, &stored).unwrap_or_else(|violations| panic!("{violations}"));
         eprintln!("{} instances, {} notifies, {repeated} contents repeated", stored.len(), received.len());

@@ -1,5 +1,5 @@
-//! Observers get every instance, in order, while leaders are killed and shards are split or merged: one observer of a
-//! container, and one of everything. A third one goes on where the second was.
+//! Watches get every instance, in order, while leaders are killed and shards are split or merged. One watch covers a
+//! container, and another the whole tree. A third resumes from the position of the second.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -17,10 +17,10 @@ use crate::support::{alone, application, beside, cluster, expect};
 const WRITERS: usize = 6;
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// The numbers that an observer got, by container.
+/// The numbers that a watch received, by container.
 type Seen = HashMap<Path, Vec<u64>>;
 
-/// Stores ascending numbers until the end; returns how many.
+/// Stores ascending numbers until `end` is set, and returns how many were stored.
 async fn write(client: Client, container: Path, issuer: Entity, end: watch::Receiver<bool>) -> u64 {
     let mut number = 0;
     while !*end.borrow() {
@@ -36,7 +36,7 @@ async fn write(client: Client, container: Path, issuer: Entity, end: watch::Rece
     number
 }
 
-/// Reads until this number of instances of each container is there.
+/// Reads until each container's last instance, according to `counts`, has arrived.
 async fn read(observer: &mut Observer, seen: &mut Seen, counts: &HashMap<Path, u64>) {
     let is_missing = |seen: &Seen| {
         counts
@@ -52,7 +52,7 @@ async fn read(observer: &mut Observer, seen: &mut Seen, counts: &HashMap<Path, u
 }
 
 #[test]
-fn observers_get_everything_while_leaders_are_killed_and_shards_are_split() {
+fn watches_get_everything_while_leaders_are_killed_and_shards_are_split() {
     alone(Duration::from_secs(240), || async {
         let mut cluster = cluster(Config { shards: 1, ..Config::default() }).await;
         let client = client_of(&cluster);
@@ -108,7 +108,7 @@ fn observers_get_everything_while_leaders_are_killed_and_shards_are_split() {
         }
         eprintln!("{} instances, each seen once", counts.values().sum::<u64>());
 
-        // An observer at another edge goes on there.
+        // A new watch, as at another edge, resumes from this position.
         let more = timeout(Duration::from_millis(500), of_all.next()).await;
         assert!(more.is_err(), "everything was read: {more:?}");
         let position = of_all.position().clone();
@@ -137,7 +137,7 @@ fn everything(since: Option<Position>) -> Observation {
 }
 
 #[test]
-fn an_observer_of_all_shards_gets_each_instance_once_across_merges_and_splits() {
+fn a_watch_on_all_shards_gets_each_instance_once_across_merges_and_splits() {
     alone(Duration::from_secs(240), || async {
         let cluster = cluster(Config::default()).await;
         let client = client_of(&cluster);
@@ -193,7 +193,7 @@ fn an_observer_of_all_shards_gets_each_instance_once_across_merges_and_splits() 
 }
 
 #[test]
-fn the_position_of_a_new_observer_covers_every_shard_while_retained_instances_wait() {
+fn the_position_of_a_new_watch_covers_every_shard_while_retained_instances_wait() {
     beside(Duration::from_secs(120), || async {
         let cluster = cluster(Config { edges: 1, ..Config::default() }).await;
         for number in 0..16 {
@@ -210,7 +210,7 @@ fn the_position_of_a_new_observer_covers_every_shard_while_retained_instances_wa
 }
 
 #[test]
-fn a_new_observer_is_rejected_promptly_at_the_limit_of_a_node() {
+fn a_new_watch_is_rejected_promptly_at_the_node_limit() {
     beside(Duration::from_secs(120), || async {
         let config = Config { shards: 1, edges: 1, request: "observers_max = 1", ..Config::default() };
         let cluster = cluster(config).await;

@@ -1,5 +1,5 @@
-//! `banyan init`: its files are all that one machine, or three founders, need to serve; and what was stored is there after a
-//! restart.
+//! `banyan init` writes all the files that one machine or three initial members need to serve requests, and stored data
+//! survives a restart.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -20,12 +20,12 @@ const LIMIT: Duration = Duration::from_secs(180);
 const READY_WITHIN: Duration = Duration::from_secs(60);
 const STOP_WITHIN: Duration = Duration::from_secs(30);
 
-/// A user with a home of their own.
+/// A user with a separate home directory.
 struct User(TempDir);
 
 impl User {
     fn new() -> User {
-        User(tempfile::tempdir().expect("a temporary folder"))
+        User(tempfile::tempdir().expect("a temporary directory"))
     }
 
     fn at(&self, path: &str) -> PathBuf {
@@ -43,7 +43,7 @@ impl User {
         self.command(arguments).output().expect("it can be run")
     }
 
-    /// Returns what a command prints that succeeds.
+    /// Runs a command that must succeed, and returns its stdout.
     #[track_caller]
     fn prints(&self, arguments: &[&str]) -> String {
         let output = self.run(arguments);
@@ -69,14 +69,14 @@ impl User {
     }
 }
 
-/// Replaces texts in a file: the ports that are written belong to the machine, which runs other tests, too.
+/// Replaces strings in a file. The generated files use fixed ports, which would conflict with other tests.
 fn replace(file: &Path, texts: &[(String, String)]) {
     let text = fs::read_to_string(file).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
     let text = texts.iter().fold(text, |text, (from, to)| text.replace(from, to));
     fs::write(file, text).expect("it can be written");
 }
 
-/// Returns free ports in place of those that `banyan init` writes.
+/// Maps each port that `banyan init` writes to a free port.
 fn other_ports() -> Vec<(String, String)> {
     let written = ["7000", "8080", "8443", "9090", "9091"];
     let free = free_ports(written.len());
@@ -145,7 +145,7 @@ fn one_machine_keeps_its_data() {
 }
 
 #[test]
-fn three_founders_start_with_their_folders() {
+fn three_initial_members_start_from_their_generated_directories() {
     beside(LIMIT, || async {
         let user = User::new();
         let hosts = ["127.0.0.1", "127.0.0.2", "127.0.0.3"];
@@ -157,7 +157,7 @@ fn three_founders_start_with_their_folders() {
         for host in hosts {
             let folder = user.at("cluster").join(host);
             let folder = folder.to_str().expect("a name in UTF-8");
-            // All founders are on this machine.
+            // All initial members run on this machine.
             ports.push(("0.0.0.0".to_owned(), host.to_owned()));
             ports.push((format!("127.0.0.1{}", ports[3].1), format!("{host}{}", ports[3].1)));
             ports.push(("/etc/banyan".to_owned(), folder.to_owned()));

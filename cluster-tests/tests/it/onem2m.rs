@@ -1,4 +1,4 @@
-//! oneM2M: the transcripts in `onem2m/cases`, and what needs a fault or a proof.
+//! oneM2M: the transcripts in `onem2m/cases`, and tests that need fault injection or authentication.
 
 mod contacts;
 mod faults;
@@ -16,7 +16,7 @@ use futures_util::future::join_all;
 use crate::support::{beside, cluster};
 
 #[test]
-fn every_transcript_of_onem2m_is_answered_as_written() {
+fn every_onem2m_transcript_passes() {
     beside(Duration::from_secs(240), || async {
         let cluster = cluster(Config { onem2m: true, ..Config::default() }).await;
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/onem2m/cases");

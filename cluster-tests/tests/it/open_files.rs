@@ -1,4 +1,4 @@
-//! Systems start processes with a soft limit for open files that is far too low for an edge: the program raises it.
+//! The default soft limit on open files is far too low for an edge, so the process raises it.
 
 use std::process::Command;
 use std::time::Duration;
@@ -22,11 +22,11 @@ fn more_connections_than_the_soft_limit_allows_are_served() {
         let edge = ["--node", "127.0.0.1:1", "--plaintext", "--open"];
         let programs = [
             ("edge", &binaries.edge, edge.as_slice()),
-            // The same program as node and gateway.
+            // Nodes and gateways use the same binary.
             ("dev", &binaries.node, &["dev", "--verbose"]),
         ];
         for (name, program, arguments) in programs {
-            let folder = tempfile::tempdir().expect("a temporary folder");
+            let folder = tempfile::tempdir().expect("a temporary directory");
             let address = format!("127.0.0.1:{}", free_ports(1)[0]);
             let mut command = Command::new("sh");
             command.args(["-c", "ulimit -Sn 256; exec \"$@\"", "sh"]).arg(program).args(arguments);
@@ -42,7 +42,7 @@ fn more_connections_than_the_soft_limit_allows_are_served() {
                 idle.push(TcpStream::connect(&address).await.expect("the kernel takes a connection"));
             }
             let answer = tokio::time::timeout(WITHIN, ask(&address)).await;
-            let answer = answer.unwrap_or_else(|_| panic!("{name} answers nobody:\n{}", process.log()));
+            let answer = answer.unwrap_or_else(|_| panic!("{name} does not respond:\n{}", process.log()));
             assert!(answer.starts_with("HTTP/1.1 "), "{name}: {answer}");
             assert!(!process.log().contains("failed to accept"), "{name}:\n{}", process.log());
             process.kill().expect("a child can be killed");

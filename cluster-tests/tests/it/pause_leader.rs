@@ -1,5 +1,5 @@
-//! A leader that was frozen believes for a moment that it still leads. It must not answer reads from its old state
-//! after the new leader has accepted writes.
+//! A leader that was frozen briefly believes that it still leads. It must not serve stale reads after the new leader
+//! has accepted writes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,8 +17,8 @@ use crate::support::{alone, application, cluster, expect};
 const READERS: usize = 4;
 
 #[test]
-fn a_leader_that_wakes_up_answers_no_stale_read() {
-    let seed = Seed::of("pause_leader::a_leader_that_wakes_up_answers_no_stale_read");
+fn a_resumed_leader_serves_no_stale_read() {
+    let seed = Seed::of("pause_leader::a_resumed_leader_serves_no_stale_read");
     let pauses = value_of("BANYAN_PAUSES", 3);
     alone(Duration::from_secs(60 + 30 * pauses), || async {
         let mut cluster = cluster(Config::default()).await;
@@ -80,7 +80,7 @@ fn a_leader_that_wakes_up_answers_no_stale_read() {
         let history = writer.into_history();
         reads::check(&history, &all).unwrap_or_else(|violations| panic!("{violations}"));
         eprintln!("{} writes, {} reads, none stale", history.len(), all.len());
-        assert!(all.len() > 50, "the readers read");
+        assert!(all.len() > 50, "enough reads succeeded");
         // At the end, the latest instance is the newest acknowledged write, or a later one without a response.
         let mut reader = cluster.device(device.from());
         let sent_at = Instant::now();

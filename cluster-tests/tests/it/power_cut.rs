@@ -1,8 +1,8 @@
-//! Power cuts while a store folder is written, repeated over the life of the same folder: all acknowledged data exists,
-//! and the folder can be opened.
+//! Repeated power cuts while the same store directory is being written: all acknowledged data survives, and the store
+//! can be opened.
 //!
-//! The folder is in a loop-mounted image whose file system commits its journal as rarely as possible. At a random
-//! moment the writer is stopped and the image is copied: the copy has exactly the data that had reached the disk. The
+//! The directory is in a loop-mounted image whose file system commits its journal as rarely as possible. At a random
+//! time, the writer is stopped and the image is copied, so the copy has exactly the data that had reached the disk. The
 //! next writer continues in the copy.
 //!
 //! `BANYAN_POWER_CUTS` sets the number of cuts (5).
@@ -30,7 +30,7 @@ fn a_power_cut_loses_nothing_that_was_acknowledged() {
     let cuts = value_of("BANYAN_POWER_CUTS", 5);
     beside(Duration::from_secs(120 + 15 * cuts), || async {
         let run = tokio::task::spawn_blocking(move || run(cuts));
-        run.await.expect("the test goes through");
+        run.await.expect("the test does not panic");
     });
 }
 
@@ -53,7 +53,7 @@ impl Drop for MountedImage<'_> {
     fn drop(&mut self) {
         if let Err(error) = tool(Command::new("umount").arg(self.folder)) {
             eprintln!("{error}; unmounting it when it is no longer used");
-            // If this fails, too, the message above says what to clean up.
+            // If this also fails, the message above shows what to clean up.
             let _ = tool(Command::new("umount").arg("-l").arg(self.folder));
         }
     }
@@ -70,7 +70,7 @@ fn tool(command: &mut Command) -> Result<(), String> {
 fn run(cuts: u64) {
     let seed = Seed::of("power_cut::a_power_cut_loses_nothing_that_was_acknowledged");
     let mut rng = seed.rng(u64::MAX);
-    let dir = tempfile::tempdir().expect("a temporary folder");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let mut image = dir.path().join("image-0");
     let folder = dir.path().join("mounted");
     fs::create_dir(&folder).expect("the mount point can be made");
@@ -122,7 +122,7 @@ fn run(cuts: u64) {
             Some(MountedImage::new(&image, &folder).unwrap_or_else(|error| panic!("cut {cut}: {error}")));
 
         let journal = fs::read_to_string(&journal).expect("the journal is text");
-        // A line without a line end was being written when the writer was stopped.
+        // An unterminated line was being written when the writer was stopped.
         for line in journal.split_inclusive('\n').filter_map(|line| line.strip_suffix('\n')) {
             let line = Line::parse(line).unwrap_or_else(|| panic!("a line of the journal: {line}"));
             let (Line::Log(group, _)
@@ -198,7 +198,7 @@ struct Group {
     log: Log,
     steps: Vec<Step>,
     logged: u64,
-    /// Versions of the state since then, beginning with the one after the last cut.
+    /// State versions since the last cut, starting with the version recovered after it.
     versions: Vec<u64>,
     durable: u64,
 }
@@ -223,8 +223,9 @@ impl Group {
         self.steps.iter().take(logged).map(count).sum()
     }
 
-    /// Checks that the log is in the state after one of the steps since the last acknowledged one, and the state in
-    /// that after one of the changes since the last durable one. The result is the start for the next cut.
+    /// Checks that the log reflects a prefix of the steps that includes the last acknowledged one, and that the state
+    /// reflects a prefix of the changes that includes the last durable one. The recovered data is the baseline for the
+    /// next cut.
     fn check(&mut self, store: &Store) -> Result<(), String> {
         let actual = self.read_log(store)?;
         let mut expected = std::mem::take(&mut self.log);
@@ -298,7 +299,7 @@ impl Group {
         scanned.map_err(|error| format!("{error:?}"))?;
         let version = match actual.get(&version_key(self.id)) {
             Some(version) => {
-                u64::from_be_bytes(version.as_slice().try_into().map_err(|_| "the version is no number")?)
+                u64::from_be_bytes(version.as_slice().try_into().map_err(|_| "the version is not a number")?)
             }
             None => 0,
         };
@@ -326,7 +327,7 @@ impl Group {
         ))
     }
 
-    /// Returns the versions of the state since the last cut as runs.
+    /// Returns the state versions since the last cut as ranges of consecutive numbers.
     fn jumps(&self) -> Vec<(u64, u64)> {
         let mut runs: Vec<(u64, u64)> = Vec::new();
         for version in &self.versions {

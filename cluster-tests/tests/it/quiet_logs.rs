@@ -1,5 +1,5 @@
-//! Logs of the others while a node is away: each says it once, by the name that `banyan ctl` gives the node. And a cluster
-//! that is asked to stop logs no error.
+//! While a node is down, each other node logs that once, with the ID that `banyan ctl` shows. A graceful shutdown of
+//! the cluster logs no error.
 
 use std::time::{Duration, Instant};
 
@@ -8,22 +8,22 @@ use cluster_tests::cluster::Config;
 
 use crate::support::{application, cluster, expect, waiting};
 
-/// Longer than an election, several pauses between two tries to connect, and the time after which a peer counts as
-/// unreachable.
+/// Longer than an election, several reconnect delays, and the time after which a peer counts as unreachable.
 const AWAY: Duration = Duration::from_secs(10);
-/// Lines of level WARN and above that a node may write about it: the link, and for each group at most one.
+/// Maximum number of lines at WARN or above that a node may log about the outage: one for the link, and at most one per
+/// group.
 const LINES_MAX: usize = 12;
 
 #[test]
-fn a_node_that_is_away_is_told_once_and_a_stop_is_no_error() {
+fn a_lost_peer_is_logged_once_and_a_shutdown_logs_no_error() {
     waiting(Duration::from_secs(120), || async {
         let mut cluster = cluster(Config::default()).await;
         let (mut device, collection) = application(&cluster, "measured").await;
-        let away = cluster.status(2).await.expect("it answers").node.expect("it says who it is").node;
+        let away = cluster.status(2).await.expect("a response").node.expect("the status identifies the node").node;
         let away = format!("{away:016x}");
         let founded = cluster.node_log(0);
         let founded =
-            founded.lines().find(|line| line.contains("founding a cluster")).expect("it founds one");
+            founded.lines().find(|line| line.contains("founding a cluster")).expect("the node logs the initialization");
         let number =
             founded.split("cluster=").nth(1).and_then(|rest| rest.split(' ').next()).unwrap_or_default();
         assert_eq!(number.trim_matches('"').len(), 16, "as `banyan ctl status` shows it: {founded}");

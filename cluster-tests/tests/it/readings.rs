@@ -1,5 +1,5 @@
-//! Four meters send batches of readings to one container and repeat each until it is confirmed, while the leader of its shard
-//! is killed repeatedly: every batch is stored, once, and read in the order of measurement.
+//! Four meters send batches of readings to one container and retry each until it is acknowledged, while the shard
+//! leader is killed repeatedly. Every batch is stored exactly once and read in measurement order.
 
 use std::time::Duration;
 
@@ -15,10 +15,10 @@ use crate::support::{alone, application, cluster};
 
 const METERS: u64 = 4;
 const KILLS: usize = 3;
-/// Time measured by one batch, in milliseconds.
+/// Time span of one batch, in milliseconds.
 const BATCH_MS: i64 = 1_000;
 
-/// Sends requests of one application to the readings of a container.
+/// Sends one application's requests to a container's readings.
 #[derive(Clone)]
 struct Readings {
     client: Client,
@@ -33,7 +33,7 @@ impl Readings {
         request
     }
 
-    /// Sends a batch until it is confirmed. Each attempt is a request of its own, as when a device sends it.
+    /// Retries a batch until it is acknowledged. Each attempt is a separate request, as it would be from a device.
     async fn store(&self, first: Timestamp, content: &str) {
         let span = MeasuredSpan { first, last: Timestamp(first.0 + BATCH_MS - 1) };
         loop {
@@ -41,7 +41,7 @@ impl Readings {
             let mut request = self.request(Method::Create, store);
             request.body =
                 Body::Raw { content_type: "text/csv".to_owned(), bytes: content.to_owned().into() };
-            // Too short for a new leader, so that many outcomes are unknown.
+            // The deadline is shorter than a failover, so that many outcomes are unknown.
             let answer = self.client.submit(request, Instant::now() + Duration::from_millis(300)).await;
             match answer {
                 Ok(answer) if matches!(answer.status, StatusCode::Created | StatusCode::Ok) => return,
@@ -52,7 +52,7 @@ impl Readings {
         }
     }
 
-    /// Sends batches until the end, every fifth one twice; returns their number.
+    /// Sends batches until `end` is set, every fifth one twice. Returns the number of batches.
     async fn measure(self, meter: u64, end: watch::Receiver<bool>) -> u64 {
         let mut number = 0;
         while !*end.borrow() {
@@ -66,14 +66,14 @@ impl Readings {
         number
     }
 
-    /// Reads all batches, a few at a time, with the time of the first reading of each.
+    /// Reads all batches page by page, each with the time of its first reading.
     async fn all(&self) -> Vec<(Timestamp, String)> {
         let mut query = ReadingsQuery { instances_max: 50, ..ReadingsQuery::default() };
         let mut batches = Vec::new();
         loop {
             let request = self.request(Method::Retrieve, ReadingsRequest::Read(query.clone()));
             let answer = self.client.submit(request, Instant::now() + Duration::from_secs(20)).await;
-            let Body::Readings(page) = answer.expect("the cluster answers").body else { panic!("no page") };
+            let Body::Readings(page) = answer.expect("a response").body else { panic!("no page") };
             batches.extend(page.instances.iter().map(|instance| {
                 let content = String::from_utf8(instance.content.bytes.to_vec()).expect("as it was sent");
                 (instance.first(), content)

@@ -1,5 +1,5 @@
-//! Two of three nodes are lost for good. The remaining node reports what may be lost and continues with all its data,
-//! and the two lost nodes cannot return and form their own cluster.
+//! Two of three nodes are lost permanently. The remaining node reports what may be lost and continues with all its
+//! data, and the two lost nodes cannot return and form their own cluster.
 
 use std::time::{Duration, Instant};
 
@@ -40,7 +40,7 @@ async fn expect_refusal(cluster: &Cluster, words: &[&str], node: usize, why: &st
 }
 
 #[test]
-fn one_of_three_goes_on_and_the_lost_two_cannot_return() {
+fn one_of_three_nodes_recovers_and_the_lost_two_cannot_return() {
     beside(Duration::from_secs(180), || async {
         let config = Config { keys: true, spares: 1, hibernate_after_ms: Some(0), ..Config::default() };
         let mut cluster = cluster(config).await;
@@ -68,7 +68,7 @@ fn one_of_three_goes_on_and_the_lost_two_cannot_return() {
         })
         .await;
 
-        let output = cluster.ctl(&["recover"], 0).await.expect("it only looks");
+        let output = cluster.ctl(&["recover"], 0).await.expect("a read-only report");
         for expected in ["NO MAJORITY", "directory", "shard 1", "keys", left, "if anything"] {
             assert!(output.contains(expected), "{expected} is not in\n{output}");
         }
@@ -84,13 +84,13 @@ fn one_of_three_goes_on_and_the_lost_two_cannot_return() {
             assert_eq!(
                 newest(device, instances).await,
                 "kept",
-                "all but what the lost alone knew: {instances}"
+                "only writes unique to the lost nodes are missing: {instances}"
             );
             let reply = device.create(instances, &body::content_instance(None, "new")).await;
             expect("a write again", 201, reply);
         }
 
-        // Together they form the old majority, and could acknowledge writes that no other node ever sees.
+        // The two lost nodes form the old quorum, and could acknowledge writes that no other node ever sees.
         cluster.start_node(1);
         cluster.start_node(2);
         for node in [1, 2] {
@@ -98,17 +98,17 @@ fn one_of_three_goes_on_and_the_lost_two_cannot_return() {
             let log = cluster.node_log(node);
             assert!(log.contains("was removed from the cluster"), "{log}");
         }
-        let output = cluster.ctl(&recover, 0).await.expect("asked again, it is done already");
+        let output = cluster.ctl(&recover, 0).await.expect("recovery is idempotent");
         assert!(output.contains("nothing to recover"), "{output}");
 
         // A new node gets its share, so that everything has two replicas again.
         cluster.start_node(3);
         cluster.wait_node(3).await;
         eventually(SERVES_WITHIN, async || {
-            let state = cluster.directory().await.expect("it is founded");
+            let state = cluster.directory().await.expect("the cluster is initialized");
             let mut shards = state.shards.iter().chain(&state.keys);
             let replicated = shards.all(|shard| shard.replicas.len() == 2 && !shard.moving);
-            replicated.then_some(()).ok_or_else(|| format!("replicas are not made anew: {state:?}"))
+            replicated.then_some(()).ok_or_else(|| format!("replicas were not recreated: {state:?}"))
         })
         .await;
         for (device, instances) in &mut meters {

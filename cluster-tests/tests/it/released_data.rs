@@ -1,11 +1,12 @@
-//! The current programs open data folders that released programs wrote: all resources exist and are unchanged.
+//! The current binaries open data directories that released binaries wrote, and all resources are present and
+//! unchanged.
 //!
-//! `released_data/requests.txt` creates a resource of every type, with one line for each: its collection and its body.
-//! For a release, its programs receive these requests, and their folder is stored together with the resulting
-//! representations:
+//! `released_data/requests.txt` creates a resource of every type, one per line: its collection and its body. For each
+//! release, the released binaries receive these requests, and their data directory is archived together with the
+//! resulting representations:
 //!
 //! ```sh
-//! PROGRAMS=<folder> BANYAN_GOLDEN=release cargo test -p cluster-tests --test it released_data
+//! PROGRAMS=<directory> BANYAN_GOLDEN=release cargo test -p cluster-tests --test it released_data
 //! ```
 
 mod onem2m;
@@ -30,10 +31,10 @@ use tokio::net::TcpListener;
 
 use crate::support::{beside, expect};
 
-/// Address of the only node, which is stored in its folder, and of the edge, which is stored in channels.
+/// Address of the only node, which is stored in its data directory, and of the edge, which is stored in channels.
 const NODE: &str = "127.31.0.1:7000";
 const EDGE: &str = "127.31.0.1:8080";
-/// Contact that is notified while the folder is written, so that its outbox is empty.
+/// Contact that accepts the notifications while the data is generated, so that the archived outbox is empty.
 const CONTACT: &str = "127.31.0.1:8081";
 const LIMIT: Duration = Duration::from_secs(180);
 const READY_WITHIN: Duration = Duration::from_secs(60);
@@ -43,7 +44,7 @@ fn kept() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/released_data")
 }
 
-/// A node and an edge on a folder.
+/// A node and an edge that use one directory.
 struct Scl {
     node: Process,
     edge: Process,
@@ -55,7 +56,7 @@ impl Scl {
         Scl::start_with(programs, folder, ["", ""]).await
     }
 
-    /// `sections`: further settings of the node and of the edge.
+    /// `of_node` and `of_edge` are additional settings for the node and the edge.
     async fn start_with(programs: &Binaries, folder: &Path, [of_node, of_edge]: [&str; 2]) -> Scl {
         let data = folder.join("data").display().to_string();
         let settings = [
@@ -68,13 +69,13 @@ impl Scl {
         let [node, edge] = started
             .map(|((name, program), text)| {
                 let file = folder.join(format!("{name}.toml"));
-                std::fs::write(&file, text).expect("the folder can be written");
+                std::fs::write(&file, text).expect("the directory can be written");
                 let mut command = Command::new(program);
                 if name == "node" {
                     command.arg("node");
                 }
                 command.arg("--config").arg(file).env("RUST_LOG", "info");
-                Process::start(name, command, folder).expect("the program can be started")
+                Process::start(name, command, folder).expect("the process can be started")
             })
             .collect::<Vec<_>>()
             .try_into()
@@ -101,21 +102,21 @@ impl Scl {
     }
 }
 
-/// Creates the resources with the programs of a new release, and stores their folder and the representations.
+/// Creates the resources with the binaries of a new release, and archives the data directory and the representations.
 async fn keep(programs: &Path) {
     let programs = Binaries { node: programs.join("banyan"), edge: programs.join("banyan-edge") };
     let version = Command::new(&programs.node).arg("--version").output().expect("the program runs").stdout;
     let version = String::from_utf8_lossy(&version).split_whitespace().last().expect("a version").to_owned();
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let contact = TcpListener::bind(CONTACT).await.expect("the loopback has this address");
     let mut scl = Scl::start(&programs, folder.path()).await;
     let mut paths = BTreeSet::from(["/m2m".to_owned()]);
     let requests = std::fs::read_to_string(kept().join("requests.txt")).expect("requests.txt is there");
     for request in requests.lines() {
         let (collection, body) = request.split_once(' ').unwrap_or((request, ""));
-        let reply = scl.device.create(collection, body).await.expect("an answer");
+        let reply = scl.device.create(collection, body).await.expect("a response");
         assert!(matches!(reply.status, 201 | 202), "{request}: {} {}", reply.status, reply.text());
-        let location = reply.header("location").expect("what was made has an address").to_owned();
+        let location = reply.header("location").expect("a Location header").to_owned();
         let path = location.split_once(EDGE).expect("it is ours").1.to_owned();
         paths.extend(path.match_indices('/').skip(2).map(|(at, _)| path[..at].to_owned()));
         paths.insert(path);
@@ -126,14 +127,14 @@ async fn keep(programs: &Path) {
         let answer = b"HTTP/1.1 204 No Content\r\nconnection: close\r\n\r\n";
         stream.write_all(answer).await.expect("the edge listens");
     }
-    // Wait until the acknowledgement is logged, too.
+    // Wait until the acknowledgment is also in the log.
     tokio::time::sleep(Duration::from_secs(1)).await;
     let mut text = String::new();
     for path in paths {
         text.push_str(&format!("{path} {}\n", scl.shown(&path).await.replace('\n', "")));
     }
     scl.stop();
-    std::fs::write(kept().join(format!("{version}.txt")), text).expect("the folder can be written");
+    std::fs::write(kept().join(format!("{version}.txt")), text).expect("the directory can be written");
     let archive = kept().join(format!("{version}.tar.gz"));
     tar(&["--sort=name", "--owner=0", "--group=0", "-czf"], &archive, folder.path(), &["data"]);
 }
@@ -144,7 +145,8 @@ fn tar(options: &[&str], archive: &Path, folder: &Path, rest: &[&str]) {
     assert!(command.status().expect("tar can be run").success(), "{}", archive.display());
 }
 
-/// Returns a document with every time as a number, because the current programs may format the same time differently.
+/// Replaces every timestamp in a document with a number, because the current binaries may format the same time
+/// differently.
 fn normal(document: &str) -> String {
     let time = |text: &str| if text.ends_with('Z') { Timestamp::parse(text) } else { None };
     let parts = document.split_inclusive(['<', '>', '"']).map(|part| {
@@ -155,7 +157,7 @@ fn normal(document: &str) -> String {
 }
 
 async fn check(shown: &Path) {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     tar(&["-xzf"], &shown.with_extension("tar.gz"), folder.path(), &[]);
     let mut scl = Scl::start(binaries::build(), folder.path()).await;
     let text = std::fs::read_to_string(shown).expect("just listed");
@@ -164,7 +166,7 @@ async fn check(shown: &Path) {
         assert_eq!(normal(&scl.shown(path).await), normal(document), "{path} of {}", shown.display());
     }
     for of in TYPES.iter().filter(|of| of.category != Category::Virtual) {
-        // A separate element, or a kind of mgmtObj or parameters.
+        // A type appears as its own element, or as a subtype of mgmtObj or parameters.
         let name = of.name;
         let kind = format!("\"m2m:{}{}\"", name[..1].to_uppercase(), &name[1..]);
         let is_there = text.contains(&format!("<m2m:{name}")) || text.contains(&kind);
@@ -184,7 +186,7 @@ async fn check(shown: &Path) {
 }
 
 #[test]
-fn what_every_release_stored_is_read_as_it_was_shown() {
+fn data_from_every_release_is_read_unchanged() {
     beside(LIMIT, || async {
         if let Some(programs) = std::env::var_os("PROGRAMS")
             && std::env::var("BANYAN_GOLDEN").is_ok_and(|asked| asked == "release")
@@ -196,7 +198,7 @@ fn what_every_release_stored_is_read_as_it_was_shown() {
         let releases: Vec<PathBuf> = files.filter(|file| file.with_extension("tar.gz").exists()).collect();
         let releases: BTreeSet<PathBuf> =
             releases.into_iter().filter(|file| file.extension().is_some_and(|end| end == "txt")).collect();
-        assert!(!releases.is_empty(), "no release has left a folder");
+        assert!(!releases.is_empty(), "no release archive was found");
         for shown in releases {
             check(&shown).await;
         }

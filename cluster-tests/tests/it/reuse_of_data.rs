@@ -1,5 +1,6 @@
-//! "What if a new network application would like to reuse the data": it sees nothing, gets permission from the owner,
-//! reads and subscribes, and loses access again, through every edge and at every node, within the lease of a right.
+//! "What if a new network application would like to reuse the data": the application sees nothing, gets permission from
+//! the owner, reads and subscribes, and loses access again. Each change takes effect through every edge and at every
+//! node within the accessRight lease.
 
 use std::time::{Duration, Instant};
 
@@ -10,17 +11,17 @@ use cluster_tests::subscriber::Subscriber;
 
 use crate::support::{alone, cluster, expect};
 
-/// Lease of a right from another shard after its revocation, and additional time for a request.
+/// How long a cached accessRight from another shard stays valid after a revocation, and extra time for a request.
 const LEASE: Duration = Duration::from_millis(1_000);
 const SLACK: Duration = Duration::from_millis(500);
 
-/// Time limit for effects outside the cluster.
+/// Timeout for effects outside the cluster.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 const OWNER: &str = "/m2m/applications/owner";
 const READER: &str = "/m2m/applications/reader";
 
-/// The owner's right, with or without the reader.
+/// Returns the owner's accessRight, with or without the reader.
 fn right(id: Option<&str>, with_reader: bool) -> String {
     let all = ["READ", "WRITE", "CREATE", "DELETE", "DISCOVER"];
     let own = body::permission("own", &all, &[OWNER]);
@@ -32,7 +33,7 @@ fn right(id: Option<&str>, with_reader: bool) -> String {
 }
 
 #[test]
-fn a_reader_is_let_in_and_shut_out_within_the_lease() {
+fn access_is_granted_and_revoked_within_the_lease() {
     alone(Duration::from_secs(180), || async {
         let cluster = cluster(Config { shards: 8, ..Config::default() }).await;
         let mut owner = cluster.device(OWNER);
@@ -44,8 +45,8 @@ fn a_reader_is_let_in_and_shut_out_within_the_lease() {
         expect("right", 201, owner.create(&rights, &right(Some("r"), false)).await);
         let uri = format!("{rights}/r");
 
-        // Create applications until every node leads one whose right is in another shard. Elections decide which node
-        // leads what; a node that leads none of the shards is not measured.
+        // Create applications until every node leads one whose accessRight is in another shard. Elections decide the
+        // leaders, so a node that leads no shard is not measured.
         let mut targets: Vec<(usize, String)> = Vec::new();
         for n in 0..200 {
             if targets.len() == cluster.len() {
@@ -65,10 +66,10 @@ fn a_reader_is_let_in_and_shut_out_within_the_lease() {
 
         for reader in &mut readers {
             for (_, target) in &targets {
-                expect("before it is let in", 404, reader.retrieve(target).await);
+                expect("before the grant", 404, reader.retrieve(target).await);
             }
         }
-        expect("let in", 200, owner.update(&uri, &right(None, true)).await);
+        expect("grant", 200, owner.update(&uri, &right(None, true)).await);
         for reader in &mut readers {
             for (_, target) in &targets {
                 until(reader, target, 200, LEASE + SLACK).await;
@@ -81,7 +82,7 @@ fn a_reader_is_let_in_and_shut_out_within_the_lease() {
         let result = subscriber.wait("/reader", PATIENCE, |all| !all.is_empty()).await;
         assert!(result.is_ok(), "the first notify");
 
-        expect("shut out", 200, owner.update(&uri, &right(None, false)).await);
+        expect("revoke", 200, owner.update(&uri, &right(None, false)).await);
         let revoked = Instant::now();
         for (at, reader) in readers.iter_mut().enumerate() {
             for (node, target) in &targets {
@@ -91,7 +92,7 @@ fn a_reader_is_let_in_and_shut_out_within_the_lease() {
                 assert!(took < LEASE + SLACK, "edge {at}, node {node}: {took:?}");
             }
         }
-        // No watched resource changes any more, and the subscription ends nevertheless.
+        // The subscription terminates even though the subscribed resource does not change.
         let ended = subscriber.wait("/reader", PATIENCE, |all| all.len() > 1).await.expect("a last notify");
         let took = ended[1].at.saturating_duration_since(revoked);
         eprintln!("revoked: the subscription ended with a last notify after {took:?}");
@@ -105,11 +106,11 @@ fn a_reader_is_let_in_and_shut_out_within_the_lease() {
     });
 }
 
-/// Repeats a request until it has this status.
+/// Repeats a request until the response has this status.
 async fn until(reader: &mut Device, target: &str, status: u16, within: Duration) {
     let start = Instant::now();
     loop {
-        let reply = reader.retrieve(target).await.expect("an answer");
+        let reply = reader.retrieve(target).await.expect("a response");
         if reply.status == status {
             return;
         }

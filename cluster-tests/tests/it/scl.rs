@@ -20,12 +20,12 @@ pub(crate) struct Scl {
 
 impl Scl {
     pub(crate) fn start(id: &str) -> Scl {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let address = format!("127.0.0.1:{}", free_ports(1)[0]);
         let mut command = Command::new(&binaries::build().node);
         command.args(["dev", "--listen", &address, "--scl-id", id]);
         command.env("RUST_LOG", "warn,banyan::delivery=debug");
-        let process = Process::start(id, command, folder.path()).expect("the program starts");
+        let process = Process::start(id, command, folder.path()).expect("the process starts");
         Scl { address, process, _folder: folder }
     }
 

@@ -1,4 +1,4 @@
-//! Security of mId (TS 102 690 clause 8), tested with third-party TLS clients against a whole cluster.
+//! mId security (TS 102 690 clause 8), tested with third-party TLS clients against a full cluster.
 
 mod peer;
 mod provisioned;
@@ -40,7 +40,7 @@ const TRIES: u64 = 50;
 const TOLD_AFTER: Duration = Duration::from_millis(50);
 /// Alert for a wrong key in TLS 1.2 (RFC 5246 7.2).
 const BAD_RECORD_MAC: u8 = 20;
-/// The same in TLS 1.3: illegal_parameter from OpenSSL 3.0, decrypt_error from later releases.
+/// Alerts for a wrong key in TLS 1.3: illegal_parameter from OpenSSL 3.0, decrypt_error from later releases.
 const OF_TLS_1_3: [u8; 2] = [47, 51];
 
 /// Starts a cluster that stores keys.
@@ -63,7 +63,7 @@ const OF_OPENSSL: &[&[&str]] = &[
 const OF_GNUTLS: &[&str] =
     &["NORMAL:-VERS-ALL:+VERS-TLS1.2:-KX-ALL:+PSK", "NORMAL:-VERS-ALL:+VERS-TLS1.3:-KX-ALL:+ECDHE-PSK:+PSK"];
 
-/// Uses a channel with Kmc for mId: reads the SCL's own registration.
+/// Reads the SCL's own registration over an mId channel that uses Kmc.
 fn uses_kmc(what: &str, peer: &mut peer::Peer, scl: &str) {
     let result = peer.ask(&format!("GET /m2m/scls/{scl} HTTP/1.1"), "");
     let (status, answer) = result.unwrap_or_else(|output| panic!("{what}: no answer by Kmc\n{output}"));
@@ -71,7 +71,7 @@ fn uses_kmc(what: &str, peer: &mut peer::Peer, scl: &str) {
 }
 
 #[test]
-fn peers_of_others_share_kmc_by_every_suite() {
+fn third_party_clients_agree_on_kmc_with_every_cipher_suite() {
     if !peer::are_here() {
         return;
     }
@@ -153,7 +153,8 @@ fn a_wrong_key_and_an_unknown_identity_look_the_same() {
                 "{version}: refused after, median of {tries}: wrong key {:?}, unknown identity {:?}; quickest {:?}, {:?}",
                 medians.0, medians.1, of_wrong[0], of_unknown[0]
             );
-            // One identity is cached by the edge, the other is looked up: neither may be refused earlier than this.
+            // The edge has cached one identity and must look up the other. Neither may be rejected earlier than
+            // `TOLD_AFTER`.
             assert!(of_wrong[0].min(of_unknown[0]) >= TOLD_AFTER, "{:?} {:?}", of_wrong[0], of_unknown[0]);
             let apart = medians.0.abs_diff(medians.1);
             assert!(apart < TOLD_AFTER / 2, "{apart:?} apart");
@@ -161,10 +162,10 @@ fn a_wrong_key_and_an_unknown_identity_look_the_same() {
     });
 }
 
-/// Returns the duration of a refused handshake.
+/// Returns the duration of a rejected handshake.
 async fn refused(connector: &PskConnector, address: &str, psk: &Psk) -> Duration {
     let start = Instant::now();
-    assert!(handshake(connector, address, psk).await.is_err(), "{} came in", psk.identity);
+    assert!(handshake(connector, address, psk).await.is_err(), "{} was accepted", psk.identity);
     start.elapsed()
 }
 
@@ -183,7 +184,7 @@ fn median(times: &mut [Duration]) -> Duration {
 }
 
 #[test]
-fn a_revoked_key_ends_its_sessions_at_every_edge() {
+fn revoking_a_key_closes_its_sessions_at_every_edge() {
     if !peer::are_here() {
         return;
     }

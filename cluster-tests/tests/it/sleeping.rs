@@ -1,5 +1,5 @@
-//! Shards sleep while there are no requests, and clients do not notice: the first request is answered, resources expire
-//! on time, and a leader that dies while its shard sleeps is replaced.
+//! Idle shards sleep without clients noticing: the first request succeeds, resources expire on time, and a leader that
+//! dies while its shard sleeps is replaced.
 
 use std::time::{Duration, Instant};
 
@@ -15,7 +15,7 @@ const SHARDS: u64 = 4;
 const WITHIN: Duration = Duration::from_secs(20);
 
 #[test]
-fn who_asks_a_sleeping_shard_does_not_notice() {
+fn clients_do_not_notice_that_a_shard_sleeps() {
     alone(Duration::from_secs(150), || async {
         // Periodic checks without subscriptions must not keep shards awake.
         let config = Config {
@@ -81,10 +81,10 @@ fn discoveries_and_lists_wake_only_the_shard_of_scl_base() {
         };
         ask_all_shards().await;
         let asleep = cluster.asleep().await;
-        // The index of links is in one more shard.
+        // The link index lookup wakes one more shard.
         assert!(asleep >= 3 * (MANY_SHARDS - 2), "{asleep} replicas sleep");
 
-        // Another node than that of sclBase's shard, whose shards are then asked before they have new leaders.
+        // Kill a node that does not lead sclBase's shard, so that its shards are queried before they have new leaders.
         cluster.wait_asleep(WITHIN).await;
         let other = (cluster.leader("/m2m").await + 1) % 3;
         cluster.kill_node(other);
@@ -115,7 +115,7 @@ async fn falls_due(cluster: &Cluster, collection: &str) {
 async fn applied(cluster: &Cluster, shard: u64) -> u64 {
     let mut applied = 0.0f64;
     for admin in cluster.node_admins() {
-        let metrics = Metrics::read(&admin).await.expect("a node tells its metrics");
+        let metrics = Metrics::read(&admin).await.expect("the metrics");
         let groups = metrics.by_label("banyan_group_applied_index", "group");
         applied = applied.max(groups[&shard.to_string()]);
     }

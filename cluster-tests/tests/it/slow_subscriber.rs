@@ -1,5 +1,5 @@
-//! A subscriber that takes 500 ms to respond must not slow the producer down, and still receives everything in order. One
-//! that is deployed anew keeps its subscription.
+//! A subscriber that takes 500 ms to respond must not slow the producer down, and still receives everything in order. A
+//! redeployed subscriber keeps its subscription.
 //!
 //! `load compare slow-subscriber` measures the exact ratio of the medians with a release build; here a generous limit
 //! detects a producer that waits for its subscribers.
@@ -18,9 +18,9 @@ use crate::support::{alone, application, cluster, expect, waiting};
 const WRITES: usize = 60;
 const SLOW: Duration = Duration::from_millis(500);
 
-/// While Node-RED deploys its flows, it answers 404 at their addresses, and so does an ingress without a ready endpoint.
+/// Node-RED responds with 404 while it deploys its flows, and so does an ingress without a ready endpoint.
 #[test]
-fn a_subscriber_that_is_deployed_anew_keeps_its_subscription() {
+fn a_redeployed_subscriber_keeps_its_subscription() {
     waiting(Duration::from_secs(120), || async {
         let cluster = cluster(Config::default()).await;
         let subscriber = Subscriber::start().await;
@@ -84,7 +84,7 @@ fn a_slow_subscriber_does_not_slow_the_producer() {
                     })
                     .await
                     .unwrap_or_else(|got| {
-                        panic!("{last} was never notified; {} notifies arrived", got.len())
+                        panic!("{last} was never notified; {} notifications arrived", got.len())
                     });
                 notifications::check(&received, &stored).unwrap_or_else(|violations| panic!("{violations}"));
             }

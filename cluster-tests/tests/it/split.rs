@@ -1,5 +1,5 @@
-//! A shard is split during writes and notifications, once without faults and once while its leader is killed: no
-//! acknowledged instance is lost or duplicated, notifies arrive in order, and everything survives a restart of all
+//! A shard is split during writes and notifications, once without faults and once while its leader is killed. No
+//! acknowledged instance is lost or duplicated, notifications arrive in order, and everything survives a restart of all
 //! processes. A node that joins later has the same data as the others.
 //!
 //! `BANYAN_SPLITS` sets the number of splits (2; every second one without faults).
@@ -24,11 +24,11 @@ use rand::RngExt;
 use crate::support::{alone, application, beside, cluster, expect};
 
 const WRITERS: u64 = 8;
-/// Time limit for a response to a device; the edge repeats the request internally until then.
+/// Response timeout for a device. The edge retries the request internally in the meantime.
 const PATIENCE: Duration = Duration::from_secs(20);
 const SPLIT_WITHIN: Duration = Duration::from_secs(60);
-/// Time limit for a write that waits for the new shard's first leader. An idle machine needs a fifth of a second; this
-/// is a debug build on two shared cores, and the actual figure is printed.
+/// Maximum latency of a write that waits for the new shard's first leader. An idle machine needs 0.2 s, but the limit
+/// allows for a debug build on two shared cores. The actual figure is printed.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
 fn slot(collection: &str) -> u64 {
@@ -46,8 +46,8 @@ async fn shards(cluster: &Cluster) -> Vec<ShardInfo> {
 }
 
 #[test]
-fn a_shard_is_split_and_nobody_but_a_clock_notices() {
-    let seed = Seed::of("split::a_shard_is_split_and_nobody_but_a_clock_notices");
+fn a_shard_split_only_delays_requests() {
+    let seed = Seed::of("split::a_shard_split_only_delays_requests");
     let splits = value_of("BANYAN_SPLITS", 2);
     alone(Duration::from_secs(120 + 60 * splits), || async {
         let mut cluster = cluster(Config { shards: 1, spares: 1, ..Config::default() }).await;
@@ -71,7 +71,7 @@ fn a_shard_is_split_and_nobody_but_a_clock_notices() {
         let mut peaceful = Vec::new();
         for split in 0..splits {
             let before = shards(&cluster).await;
-            // Choose the shard with most of the writers.
+            // Choose the shard with the most writers.
             let writers_of = |shard: &ShardInfo| {
                 let has = |(_, collection): &&(Device, String)| {
                     (shard.first_slot..=shard.last_slot).contains(&slot(collection))
@@ -106,7 +106,7 @@ fn a_shard_is_split_and_nobody_but_a_clock_notices() {
             assert_eq!(after.len(), before.len() + 1, "one more");
             let new = after.iter().max_by_key(|shard| shard.shard).expect("there are shards");
             let set = |shard: &ShardInfo| shard.replicas.iter().copied().collect::<BTreeSet<_>>();
-            assert_eq!(set(new), set(shard), "a new shard is where the old one is");
+            assert_eq!(set(new), set(shard), "the new shard has the same replicas as the old one");
             let old = after.iter().find(|one| one.shard == shard.shard).expect("it is still there");
             assert_eq!((old.first_slot, new.last_slot), (shard.first_slot, shard.last_slot));
             assert_eq!(old.last_slot + 1, new.first_slot);
@@ -128,13 +128,13 @@ fn a_shard_is_split_and_nobody_but_a_clock_notices() {
         let pauses = histories.iter().flatten().filter(during).map(|write| write.answered_at - write.sent_at);
         let pause = pauses.max().unwrap_or_default();
         eprintln!(
-            "{} writes; longest in a peaceful split {pause:?}, longest time without any {:?}",
+            "{} writes; longest during a split without faults {pause:?}, longest time without any {:?}",
             histories.iter().map(Vec::len).sum::<usize>(),
             longest_gap(&histories),
         );
         assert!(pause < PAUSE_MAX, "a write waited {pause:?} for a split");
 
-        // Once in the running cluster, and once after a restart of all processes.
+        // Check once in the running cluster, and again after a restart of all processes.
         let mut stored = Vec::new();
         for (history, (device, collection)) in histories.iter().zip(&mut watched) {
             let contents = stored_within(device, collection, PATIENCE).await;
@@ -152,7 +152,7 @@ fn a_shard_is_split_and_nobody_but_a_clock_notices() {
             });
             let received = received
                 .await
-                .unwrap_or_else(|got| panic!("{last} was never notified; {} notifies arrived", got.len()));
+                .unwrap_or_else(|got| panic!("{last} was never notified; {} notifications arrived", got.len()));
             notifications::check(&received, contents).unwrap_or_else(|violations| panic!("{violations}"));
         }
         cluster.kill_all();
@@ -169,7 +169,7 @@ fn a_shard_is_split_and_nobody_but_a_clock_notices() {
         drained.unwrap_or_else(|why| panic!("node-0 is not drained: {why}"));
         let compared =
             replicas::check(&replicas_at_rest(&cluster).await).unwrap_or_else(|differ| panic!("{differ}"));
-        eprintln!("{compared} octets are the same at every replica, a new node's included");
+        eprintln!("{compared} bytes are the same at every replica, a new node's included");
         for (contents, (device, collection)) in stored.iter().zip(&mut watched) {
             assert_eq!(stored_within(device, collection, PATIENCE).await, *contents, "{collection}");
         }
@@ -183,7 +183,7 @@ fn a_shard_is_split_and_nobody_but_a_clock_notices() {
 }
 
 #[test]
-fn what_cannot_be_split_is_refused_with_the_reason() {
+fn an_invalid_split_is_rejected_with_a_reason() {
     beside(Duration::from_secs(60), || async {
         let mut cluster = cluster(Config { shards: 2, keys: true, ..Config::default() }).await;
         let keys = (1_u64 << 32).to_string();
@@ -194,17 +194,17 @@ fn what_cannot_be_split_is_refused_with_the_reason() {
             (vec!["1", "--at", "ffffffffffffffff"], "the new shard's first slot must be between"),
         ] {
             let words = [&["shard", "split"], words.as_slice()].concat();
-            let refused = cluster.ctl(&words, 0).await.expect_err("it cannot be");
+            let refused = cluster.ctl(&words, 0).await.expect_err("the split is rejected");
             assert!(refused.contains(why), "{refused}");
         }
         cluster.kill_node(2);
         let until = Instant::now() + PATIENCE;
-        // Wait until the others notice that the node's connections have ended.
+        // Wait until the other nodes notice that the killed node's connections have closed.
         while cluster.ctl(&["status"], 0).await.is_ok_and(|status| !status.contains("silent members: 1")) {
-            assert!(Instant::now() < until, "a killed node is not missed");
+            assert!(Instant::now() < until, "the killed node is not reported as unresponsive");
             tokio::time::sleep(POLL).await;
         }
-        // The killed node may have led the directory.
+        // The killed node may have led the metadata group.
         while let refused = cluster.ctl(&["shard", "split", "1"], 0).await.expect_err("a replica is away")
             && !refused.contains("and is away")
         {

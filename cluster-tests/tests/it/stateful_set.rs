@@ -1,5 +1,5 @@
-//! Nodes as in a StatefulSet: all have the same settings, their folders are kept when they are removed, and each
-//! decides by itself whether to found, join or return.
+//! Nodes as in a StatefulSet: all have the same settings, their data directories are kept when they are removed, and
+//! each decides on its own whether to initialize the cluster, join it or rejoin it.
 
 use std::time::Duration;
 
@@ -23,9 +23,9 @@ async fn leave(cluster: &Cluster, from: usize) -> Result<String, String> {
 }
 
 #[test]
-fn nodes_leave_and_come_again_and_a_founder_finds_back_without_its_folder() {
+fn nodes_leave_and_return_and_an_initial_member_rejoins_without_its_data() {
     let seed =
-        Seed::of("stateful_set::nodes_leave_and_come_again_and_a_founder_finds_back_without_its_folder");
+        Seed::of("stateful_set::nodes_leave_and_return_and_an_initial_member_rejoins_without_its_data");
     beside(Duration::from_secs(300), || async {
         let config = Config {
             spares: 2,
@@ -60,7 +60,7 @@ fn nodes_leave_and_come_again_and_a_founder_finds_back_without_its_folder() {
         let has_three_members = |state: &DirectoryState| state.members.len() == 3 && state.leaving.is_empty();
         directory_once(&cluster, "three members on the list", has_three_members).await;
 
-        // The nodes return with their old folders.
+        // The nodes return with their old data directories.
         for node in [3, 4] {
             cluster.start_node(node);
         }
@@ -71,7 +71,7 @@ fn nodes_leave_and_come_again_and_a_founder_finds_back_without_its_folder() {
         }
         assert_eq!(spread_over(&cluster, 5).await.members.len(), 5);
 
-        // A founder loses its data and gets no new instructions.
+        // An initial member loses its data and restarts with unchanged settings.
         let old_node = number(&cluster, 1).await;
         cluster.kill_node(1);
         std::fs::remove_dir_all(cluster.data(1)).expect("a folder of ours");
@@ -85,7 +85,7 @@ fn nodes_leave_and_come_again_and_a_founder_finds_back_without_its_folder() {
             let is_still = state.shards.iter().chain(&state.keys).all(|shard| !shard.moving);
             is_still && count.contains_key(&new) && !count.contains_key(&old_node)
         };
-        directory_once(&cluster, "the founder to have its share", has_its_share).await;
+        directory_once(&cluster, "the initial member to have its share", has_its_share).await;
         load.check(&cluster).await;
     });
 }

@@ -1,4 +1,4 @@
-//! SIGTERM: a node hands over its leaderships before it stops, so that writers hardly notice, and it exits with
+//! On SIGTERM, a node transfers its leaderships before it stops, so that writers hardly notice, and then exits with
 //! success.
 
 use std::time::{Duration, Instant};
@@ -12,13 +12,13 @@ use cluster_tests::repeat::Seed;
 
 use crate::support::{alone, application, beside, cluster, expect};
 
-/// A handover takes milliseconds; an election would take longer than the shortest election timeout and a lease. The
-/// limit is in between, with a margin for a debug build on a busy machine.
+/// A leadership transfer takes milliseconds, while an election takes longer than the shortest election timeout plus a
+/// lease. The limit is in between, with a margin for a debug build on a busy machine.
 const GAP_MAX: Duration = Duration::from_millis(1_000);
 
 #[test]
-fn a_node_that_is_asked_to_leave_hands_over_first() {
-    let seed = Seed::of("stop_leader::a_node_that_is_asked_to_leave_hands_over_first");
+fn a_node_transfers_its_leaderships_before_it_shuts_down() {
+    let seed = Seed::of("stop_leader::a_node_transfers_its_leaderships_before_it_shuts_down");
     alone(Duration::from_secs(120), || async {
         let mut cluster = cluster(Config::default()).await;
         let (mut device, collection) = application(&cluster, "measured").await;
@@ -30,7 +30,7 @@ fn a_node_that_is_asked_to_leave_hands_over_first() {
         tokio::time::sleep(Duration::from_millis(500)).await;
         let leader = cluster.leader(&collection).await;
         let status = cluster.stop_node(leader, Duration::from_secs(20));
-        assert!(status.success(), "a node that leaves in order ends with success: {status}");
+        assert!(status.success(), "a graceful shutdown exits with success: {status}");
         let others: Vec<usize> = (0..cluster.len()).filter(|&node| node != leader).collect();
         cluster.leader_among(&collection, &others).await;
         tokio::time::sleep(Duration::from_millis(500)).await;
@@ -44,9 +44,9 @@ fn a_node_that_is_asked_to_leave_hands_over_first() {
     });
 }
 
-/// As in a rolling update that continues while a machine is away.
+/// Simulates a rolling update that continues while a machine is down.
 #[test]
-fn a_node_that_is_needed_stays_until_another_one_is_back() {
+fn a_node_needed_for_the_quorum_delays_shutdown_until_another_returns() {
     const WAIT: Duration = Duration::from_secs(60);
     beside(Duration::from_secs(180), || async {
         let config = Config { majority_wait_ms: Some(WAIT.as_millis() as u64), ..Config::default() };
@@ -67,11 +67,11 @@ fn a_node_that_is_needed_stays_until_another_one_is_back() {
     });
 }
 
-/// As in a rolling update that replaces several nodes at once.
+/// Simulates a rolling update that replaces several nodes concurrently.
 #[test]
-fn nodes_that_are_told_to_stop_together_go_one_after_the_other() {
+fn nodes_that_get_sigterm_together_stop_one_after_the_other() {
     const WAIT: Duration = Duration::from_secs(60);
-    let seed = Seed::of("stop_leader::nodes_that_are_told_to_stop_together_go_one_after_the_other");
+    let seed = Seed::of("stop_leader::nodes_that_get_sigterm_together_stop_one_after_the_other");
     alone(Duration::from_secs(180), || async {
         let config = Config { majority_wait_ms: Some(WAIT.as_millis() as u64), ..Config::default() };
         let mut cluster = cluster(config).await;
@@ -79,7 +79,7 @@ fn nodes_that_are_told_to_stop_together_go_one_after_the_other() {
         let device_of_writer = cluster.device(device.from()).with_timeout(Duration::from_secs(20));
         let writer = Writer::new(0, device_of_writer, &collection, seed.rng(0));
         let running = Writers::start([writer], Duration::from_millis(5), Duration::ZERO);
-        // The directory's leader may be one of them.
+        // One of these nodes may lead the metadata group.
         let mut stopping = vec![0, 1];
         stopping.iter().for_each(|node| cluster.signal_node(*node, Signal::Terminate));
         let begin = Instant::now();

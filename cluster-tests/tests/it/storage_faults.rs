@@ -1,5 +1,5 @@
-//! Disks that fail, are slow or full: the node reports it and exits, acknowledges nothing that is not on the disks of a
-//! majority, and the other nodes continue.
+//! Failing, slow and full disks. The affected node reports the problem and exits, nothing is acknowledged unless it is
+//! on disk on a quorum, and the other nodes continue.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -17,7 +17,7 @@ use tokio::time::sleep;
 
 use crate::support::{alone, application, beside, cluster, waiting};
 
-/// Time limit for a response to a device; the edge repeats the request internally until then.
+/// Response timeout for a device. The edge retries the request internally in the meantime.
 const PATIENCE: Duration = Duration::from_secs(20);
 const ENDS_WITHIN: Duration = Duration::from_secs(10);
 
@@ -61,28 +61,28 @@ fn acknowledged(histories: &[Vec<Write>]) -> usize {
     histories.iter().flatten().filter(|write| write.answer == Answer::Acknowledged).count()
 }
 
-/// Waits until a node with a failed disk has ended.
+/// Waits until a node with a failed disk has exited.
 fn ends(cluster: &mut Cluster, node: usize) {
     let status = cluster.wait_end(node, ENDS_WITHIN);
     let log = cluster.node_log(node);
     assert_eq!(status.code(), Some(1), "node-{node}: {status}\n{log}");
     assert!(log.contains("storage ended trust, the process must leave"), "{log}");
-    // sled's own thread may still say that it cannot write.
+    // sled's own thread may still log write errors.
     assert!(log.lines().rev().take(3).any(|line| line.contains("banyan ends")), "{log}");
 }
 
 #[test]
-fn a_node_whose_disk_fails_leaves_and_the_others_go_on() {
-    let seed = Seed::of("storage_faults::a_node_whose_disk_fails_leaves_and_the_others_go_on");
+fn a_node_whose_disk_fails_exits_and_the_others_continue() {
+    let seed = Seed::of("storage_faults::a_node_whose_disk_fails_exits_and_the_others_continue");
     beside(Duration::from_secs(120), || async {
         let mut cluster = cluster(Config { disks: true, ..Config::default() }).await;
         let load = Load::start(&cluster, &seed, 3, PATIENCE).await;
         type Fault = fn(&Disk);
-        // A sync that fails once: the next one would succeed in spite of the missing data.
+        // Include a sync that fails only once: the next sync would succeed despite the lost data.
         let faults: [(&str, Fault); 3] = [
             ("a sync fails once", |disk| disk.fail_syncs(Failure::Device, 1)),
             ("writes fail", |disk| disk.fail_writes(Failure::Device, u64::MAX)),
-            ("no room is left", |disk| disk.fail_writes(Failure::Full, u64::MAX)),
+            ("the disk is full", |disk| disk.fail_writes(Failure::Full, u64::MAX)),
         ];
         for (what, fault) in faults {
             let leader = cluster.leader("/m2m/applications/busy0").await;
@@ -110,9 +110,10 @@ fn a_node_whose_disk_fails_leaves_and_the_others_go_on() {
     });
 }
 
-/// A value costs a sync of the log, and a second later some of the state, which sled makes in threads of its own.
+/// A write causes one sync of the log and, a second later, several syncs of the state, which sled runs in its own
+/// threads.
 #[test]
-fn whichever_sync_fails_the_node_ends() {
+fn the_node_exits_whichever_sync_fails() {
     const UNTIL_IDLE: Duration = Duration::from_millis(1_500);
     waiting(Duration::from_secs(180), || async {
         let config = Config { shards: 1, disks: true, ..Config::single() };
@@ -138,8 +139,8 @@ fn whichever_sync_fails_the_node_ends() {
 }
 
 #[test]
-fn what_no_disk_takes_is_not_acknowledged() {
-    let seed = Seed::of("storage_faults::what_no_disk_takes_is_not_acknowledged");
+fn a_write_that_no_disk_stored_is_not_acknowledged() {
+    let seed = Seed::of("storage_faults::a_write_that_no_disk_stored_is_not_acknowledged");
     beside(Duration::from_secs(120), || async {
         let mut cluster = cluster(Config { disks: true, ..Config::default() }).await;
         let load = Load::start(&cluster, &seed, 3, Duration::from_secs(3)).await;
@@ -149,7 +150,8 @@ fn what_no_disk_takes_is_not_acknowledged() {
             cluster.disk(node).fail_syncs(Failure::Device, u64::MAX);
         }
         let armed = Instant::now();
-        // A node without writes does not notice the fault, such as one that has lost its connections.
+        // Wait only for the leader: a node that writes nothing, for example because it has lost its connections, does
+        // not notice the fault.
         ends(&mut cluster, leader);
         for node in (0..cluster.len()).filter(|node| *node != leader) {
             cluster.kill_node(node);
@@ -161,18 +163,18 @@ fn what_no_disk_takes_is_not_acknowledged() {
         cluster.start_all();
         cluster.wait_ready().await;
         let histories = load.check(&cluster).await;
-        // Earlier writes may be on the disks, and later ones are repeated until the disks accept them.
+        // Earlier writes may be on the disks, and later ones are retried until the disks accept them.
         let lied = histories.iter().flatten().find(|write| {
             write.answer == Answer::Acknowledged && write.sent_at > armed && write.answered_at < ended
         });
-        assert!(lied.is_none(), "no disk took it: {lied:?}");
+        assert!(lied.is_none(), "acknowledged but on no disk: {lied:?}");
         eprintln!("{} acknowledged, all there", acknowledged(&histories));
     });
 }
 
 #[test]
-fn slow_syncs_cost_time_and_nothing_else() {
-    let seed = Seed::of("storage_faults::slow_syncs_cost_time_and_nothing_else");
+fn slow_syncs_only_increase_latency() {
+    let seed = Seed::of("storage_faults::slow_syncs_only_increase_latency");
     alone(Duration::from_secs(120), || async {
         let cluster = cluster(Config { disks: true, ..Config::default() }).await;
         let load = Load::start(&cluster, &seed, 6, PATIENCE).await;
@@ -181,7 +183,7 @@ fn slow_syncs_cost_time_and_nothing_else() {
         }
         let slow = Instant::now();
         let mut elections = Vec::new();
-        // A machine that freezes for a moment causes an election, too, but not each time.
+        // A brief freeze of the machine also causes an election, but not in every attempt.
         while elections.len() < 3 && elections.last() != Some(&0) {
             let before = terms(&cluster).await;
             sleep(Duration::from_secs(4)).await;
@@ -207,13 +209,13 @@ fn slow_syncs_cost_time_and_nothing_else() {
             took[took.len() - 1]
         );
         assert!(histories.iter().flatten().all(|write| write.answer == Answer::Acknowledged));
-        assert_eq!(elections.last(), Some(&0), "nobody is elected because disks are slow");
+        assert_eq!(elections.last(), Some(&0), "slow disks cause no elections");
     });
 }
 
 #[test]
-fn a_node_whose_disk_does_not_answer_says_so_and_leads_nothing() {
-    let seed = Seed::of("storage_faults::a_node_whose_disk_does_not_answer_says_so_and_leads_nothing");
+fn a_node_with_a_hung_disk_reports_it_and_leads_nothing() {
+    let seed = Seed::of("storage_faults::a_node_with_a_hung_disk_reports_it_and_leads_nothing");
     beside(Duration::from_secs(120), || async {
         let cluster = cluster(Config { disks: true, ..Config::default() }).await;
         let load = Load::start(&cluster, &seed, 3, PATIENCE).await;
@@ -232,8 +234,8 @@ fn a_node_whose_disk_does_not_answer_says_so_and_leads_nothing() {
 }
 
 #[test]
-fn a_node_whose_disk_is_full_leaves_the_others_to_it_and_comes_back() {
-    let seed = Seed::of("storage_faults::a_node_whose_disk_is_full_leaves_the_others_to_it_and_comes_back");
+fn a_node_with_a_full_disk_transfers_its_leaderships_and_recovers() {
+    let seed = Seed::of("storage_faults::a_node_with_a_full_disk_transfers_its_leaderships_and_recovers");
     alone(Duration::from_secs(120), || async {
         let config = Config { storage: "free_bytes_min = 16777216", ..Config::default() };
         let mut cluster = Cluster::prepare(binaries::build(), config);
@@ -265,8 +267,8 @@ fn a_node_whose_disk_is_full_leaves_the_others_to_it_and_comes_back() {
 }
 
 #[test]
-fn a_node_with_a_damaged_folder_is_replaced_at_its_address() {
-    let seed = Seed::of("storage_faults::a_node_with_a_damaged_folder_is_replaced_at_its_address");
+fn a_node_with_a_corrupt_data_directory_is_replaced_at_its_address() {
+    let seed = Seed::of("storage_faults::a_node_with_a_corrupt_data_directory_is_replaced_at_its_address");
     beside(Duration::from_secs(150), || async {
         let mut cluster = cluster(Config::default()).await;
         let load = Load::start(&cluster, &seed, 3, PATIENCE).await;
@@ -289,8 +291,8 @@ fn a_node_with_a_damaged_folder_is_replaced_at_its_address() {
         assert!(log.contains("is corrupt") && log.contains("banyan ctl node replace"), "{log}");
         refused(cluster.ctl(&replace, 1).await, "2 nodes would be left for 3 replicas of each shard");
 
-        // Move the folder away and start a new node in its place.
-        std::fs::rename(cluster.data(0), cluster.folder().join("aside")).expect("the folder can be moved");
+        // Move the data directory aside and start a new node in its place.
+        std::fs::rename(cluster.data(0), cluster.folder().join("aside")).expect("the directory can be moved");
         let file = cluster.folder().join("node-0.toml");
         let config = std::fs::read_to_string(&file).expect("the configuration is there");
         std::fs::write(&file, config.replace("founders =", "join =")).expect("it can be written");
@@ -303,19 +305,19 @@ fn a_node_with_a_damaged_folder_is_replaced_at_its_address() {
         let output = cluster.ctl(&replace, 1).await.unwrap_or_else(|why| panic!("not replaced: {why}"));
         assert!(output.contains(&format!("{old:016x} at {address} is replaced")), "{output}");
 
-        let state = cluster.directory().await.expect("it is founded");
+        let state = cluster.directory().await.expect("the cluster is initialized");
         let members: BTreeSet<u64> = state.members.iter().map(|member| member.node).collect();
         assert!(!members.contains(&old) && members.contains(&new) && members.len() == 3, "{members:?}");
         assert!(state.shards.iter().all(|shard| shard.replicas.len() == 3 && shard.replicas.contains(&new)));
         let histories = load.check(&cluster).await;
         assert!(histories.iter().flatten().all(|write| write.answer == Answer::Acknowledged));
-        // Nodes that still looked for the old node at this address have not disturbed the connections of the new one.
+        // Peers that still tried to reach the old node at this address have not disrupted the new node's connections.
         assert_eq!(ended(&cluster), before);
     });
 }
 
 async fn number(cluster: &Cluster, node: usize) -> u64 {
-    cluster.status(node).await.expect("a node that runs answers").node.expect("it says who it is").node
+    cluster.status(node).await.expect("a response").node.expect("the status identifies the node").node
 }
 
 /// Waits until `/readyz` of a node reports this reason.
@@ -357,14 +359,14 @@ async fn leads_nothing(cluster: &Cluster, node: usize) {
 
 /// Returns the term of each group.
 async fn terms(cluster: &Cluster) -> Vec<u64> {
-    let status = cluster.status(0).await.expect("a node that runs answers");
+    let status = cluster.status(0).await.expect("a response");
     status.groups.iter().map(|group| group.term).collect()
 }
 
 #[test]
 #[ignore = "takes half a minute"]
-fn a_node_ends_though_its_disk_does_not_answer() {
-    let seed = Seed::of("storage_faults::a_node_ends_though_its_disk_does_not_answer");
+fn a_node_exits_on_sigterm_even_if_its_disk_hangs() {
+    let seed = Seed::of("storage_faults::a_node_exits_on_sigterm_even_if_its_disk_hangs");
     beside(Duration::from_secs(180), || async {
         let mut cluster = cluster(Config { disks: true, ..Config::default() }).await;
         let load = Load::start(&cluster, &seed, 3, PATIENCE).await;

@@ -1,5 +1,5 @@
-//! Commands for an SCL that is temporarily away wait at the SCL that received them, and arrive exactly once and in
-//! order when it has returned.
+//! Commands for a temporarily unreachable SCL are stored at the SCL that received them, and arrive exactly once and in
+//! order when it returns.
 
 use std::time::{Duration, Instant};
 
@@ -11,11 +11,11 @@ use crate::scl::Scl;
 use crate::support::{beside, expect};
 
 const COMMANDS: usize = 12;
-/// An attempt in flight when the SCL stops takes ten seconds, and the following pause takes five.
+/// An attempt that is in flight when the SCL freezes takes ten seconds, and the following backoff takes five.
 const ARRIVED: Duration = Duration::from_secs(60);
 
 #[test]
-fn commands_for_an_scl_that_stands_still_arrive_once_and_in_order_when_it_goes_on() {
+fn commands_for_a_frozen_scl_arrive_once_and_in_order_when_it_resumes() {
     beside(Duration::from_secs(240), || async {
         let mut a = Scl::start("scl-a");
         let mut b = Scl::start("scl-b");
@@ -64,15 +64,15 @@ fn commands_for_an_scl_that_stands_still_arrive_once_and_in_order_when_it_goes_o
                 sender.request("POST", target, &headers, instance.as_bytes()).await
             }
         });
-        // Long enough for attempts that end without a response, and whose data the other side reads when it continues.
+        // Long enough for attempts to fail without a response. The other SCL reads their data when it resumes.
         tokio::time::sleep(Duration::from_secs(3)).await;
-        assert!(!pending.is_finished(), "it is answered only when the other SCL can be asked");
-        b.process.signal(Signal::Continue).expect("it goes on");
+        assert!(!pending.is_finished(), "no response while the other SCL is frozen");
+        b.process.signal(Signal::Continue).expect("the process can be resumed");
 
         let start = Instant::now();
         for number in 0..COMMANDS {
             loop {
-                let reply = send(number).await.expect("an answer");
+                let reply = send(number).await.expect("a response");
                 if reply.status == 201 {
                     break;
                 }

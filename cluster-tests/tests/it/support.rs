@@ -1,5 +1,4 @@
-//! Support for all tests of this binary: their share of the machine, a time limit, and a few requests that must
-//! succeed.
+//! Support for all tests in this binary: sharing the machine, a timeout, and a few requests that must succeed.
 
 use std::fs::File;
 use std::io::Write;
@@ -18,33 +17,33 @@ use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::sleep;
 
-/// Number of shares of the machine. Tests run in parallel while there are shares left. Each waits in its own
+/// Number of shares of the machine. Tests run in parallel while shares are available. Each test waits in its own
 /// thread, which `build.rs` provides.
 const SHARES: u32 = 6;
 static MACHINE: Semaphore = Semaphore::const_new(SHARES as usize);
-/// Pause between two attempts to get shares.
+/// Delay between attempts to acquire shares.
 const SHARES_AGAIN: Duration = Duration::from_millis(50);
-/// Time within which a program that was started has to listen.
+/// Timeout for a newly started process to listen.
 const LISTENER_WAIT: Duration = Duration::from_secs(30);
 
-/// Runs a test alone, on two threads, for at most `limit`, so that a hang of the product is a failure with logs and not
-/// an endless test run. For tests that keep all cores busy, or measure time.
+/// Runs a test with the whole machine to itself, on two threads. The timeout `limit` turns a hang in the product into a
+/// failure with logs instead of an endless run. Use it for tests that keep all cores busy or measure time.
 pub(crate) fn alone<F: Future<Output = ()>>(limit: Duration, test: impl FnOnce() -> F) {
     run(SHARES, limit, test);
 }
 
-/// Like [`alone`], for a test that leaves most of the machine to two others.
+/// Like [`alone`], but takes a third of the machine, so that two other such tests can run concurrently.
 pub(crate) fn beside<F: Future<Output = ()>>(limit: Duration, test: impl FnOnce() -> F) {
     run(SHARES / 3, limit, test);
 }
 
-/// Like [`alone`], for a test that waits most of the time.
+/// Like [`alone`], but takes one share, for a test that mostly waits.
 pub(crate) fn waiting<F: Future<Output = ()>>(limit: Duration, test: impl FnOnce() -> F) {
     run(1, limit, test);
 }
 
 fn run<F: Future<Output = ()>>(shares: u32, limit: Duration, test: impl FnOnce() -> F) {
-    // Build before the time limit starts, because it applies to the product and not to the compiler.
+    // Build before the timeout starts, because it applies to the product and not to the compiler.
     binaries::build();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
@@ -54,13 +53,13 @@ fn run<F: Future<Output = ()>>(shares: u32, limit: Duration, test: impl FnOnce()
     runtime.block_on(async {
         let _shares = acquire(shares).await;
         let start = Instant::now();
-        // When the limit is reached, the test's future is dropped, and with it its cluster, which kills its processes.
+        // On timeout, the test's future is dropped, and with it the cluster, which kills its processes.
         assert!(tokio::time::timeout(limit, test()).await.is_ok(), "the test took longer than {limit:?}");
         record_time(shares, start.elapsed());
     });
 }
 
-/// Appends the test's duration without its wait for the machine, its shares and its name to `target/tmp/test-times.tsv`.
+/// Appends the test's duration (excluding the wait for shares), share count and name to `target/tmp/test-times.tsv`.
 fn record_time(shares: u32, duration: Duration) {
     let line = format!(
         "{:.1}\t{shares}\t{}\n",
@@ -74,8 +73,8 @@ fn record_time(shares: u32, duration: Duration) {
     file.and_then(|mut file| file.write_all(line.as_bytes())).expect("the target directory is writable");
 }
 
-/// Waits for shares. In a queue a test that runs alone would hold up all later ones until the machine is free; here they
-/// go first.
+/// Acquires shares by polling. In a FIFO queue, a test that needs the whole machine would block all later tests until
+/// the machine is free; polling lets them overtake it.
 async fn acquire(shares: u32) -> SemaphorePermit<'static> {
     loop {
         if let Ok(permit) = MACHINE.try_acquire_many(shares) {
@@ -89,7 +88,7 @@ pub(crate) async fn cluster(config: Config) -> Cluster {
     Cluster::start(binaries::build(), config).await
 }
 
-/// Waits until a program that has just been started accepts connections.
+/// Waits until a newly started process accepts connections.
 pub(crate) async fn wait_for_listener(process: &Process, address: &str) {
     let attempt = async || {
         TcpStream::connect(address).await.map_err(|error| format!("{address}: {error}\n{}", process.log()))
@@ -97,7 +96,7 @@ pub(crate) async fn wait_for_listener(process: &Process, address: &str) {
     eventually(LISTENER_WAIT, attempt).await;
 }
 
-/// Returns the response to a request that must have this status.
+/// Asserts that a request returned this status, and returns the response.
 #[track_caller]
 pub(crate) fn expect(what: &str, status: u16, reply: Result<Reply, cluster_tests::http::Error>) -> Reply {
     match reply {
@@ -105,7 +104,7 @@ pub(crate) fn expect(what: &str, status: u16, reply: Result<Reply, cluster_tests
         Ok(reply) => {
             panic!("{what}: expected {status}, got {} {}", reply.status, String::from_utf8_lossy(&reply.body))
         }
-        Err(error) => panic!("{what}: expected {status}, got no answer: {error}"),
+        Err(error) => panic!("{what}: expected {status}, got no response: {error}"),
     }
 }
 
@@ -128,7 +127,7 @@ pub(crate) async fn create_all(
     bodies: impl IntoIterator<Item = String>,
 ) {
     let bodies = Mutex::new(bodies.into_iter().fuse());
-    let next = || bodies.lock().expect("nobody panics with it").next();
+    let next = || bodies.lock().expect("the lock is not poisoned").next();
     let creators = (0..16).map(|_| async {
         let mut device = cluster.device(issuer);
         while let Some(body) = next() {
@@ -138,7 +137,7 @@ pub(crate) async fn create_all(
     join_all(creators).await;
 }
 
-/// Returns errorInfo/additionalInfo of a refusal, after checking its status name and schema.
+/// Returns errorInfo/additionalInfo of an error response, after checking its status name and schema.
 #[track_caller]
 pub(crate) fn refusal(what: &str, status_code: &str, reply: &Reply) -> String {
     let text = reply.text();

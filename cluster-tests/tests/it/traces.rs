@@ -1,4 +1,4 @@
-//! A traced request arrives at a collector with all its steps and the resulting notification.
+//! A collector receives all spans of a traced request, including the resulting notification.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
 const CALLER: &str = "b7ad6b7169203331";
 
 #[test]
-fn a_request_is_followed_to_the_subscriber() {
+fn a_request_is_traced_to_the_subscriber() {
     waiting(Duration::from_secs(60), || async {
         let collector = Collector::start().await;
         let subscriber = Subscriber::start().await;
@@ -30,7 +30,7 @@ fn a_request_is_followed_to_the_subscriber() {
         let traceparent = format!("00-{TRACE}-{CALLER}-01");
         let headers = [("content-type", "text/plain"), ("traceparent", traceparent.as_str())];
         expect("create", 201, device.request("POST", &collection, &headers, b"21.5").await);
-        // Each process exports on its own, in any order.
+        // Each process exports its spans independently, in any order.
         let is_whole = |steps: &[Step]| steps.len() == 6;
         let steps = collector.wait(TRACE, Duration::from_secs(20), is_whole).await;
         let steps = steps.unwrap_or_else(|steps| panic!("only these came: {steps:#?}"));
@@ -42,11 +42,11 @@ fn a_request_is_followed_to_the_subscriber() {
                 way.push(format!("{} {}", step.program, step.name));
                 id = step.parent.clone();
             }
-            assert_eq!(id, CALLER, "it begins with the caller's step: {steps:#?}");
+            assert_eq!(id, CALLER, "the trace starts at the caller's span: {steps:#?}");
             way.reverse();
             way.join(", ")
         };
-        // The first notify reports the subscription itself.
+        // The first notification reports the subscription itself.
         let notifications = subscriber.wait("/notify", Duration::from_secs(5), |all| all.len() == 2).await;
         let notifications = notifications.unwrap_or_else(|all| panic!("{} notifies", all.len()));
         let last = notifications[1].traceparent.strip_prefix(&format!("00-{TRACE}-")).unwrap_or_default();

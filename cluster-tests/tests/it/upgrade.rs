@@ -1,5 +1,5 @@
-//! Two releases in one cluster: the one under test, and a simulation of the next one (`banyan_proto::release::next`),
-//! which adds a field to every command as soon as it may.
+//! Two releases in one cluster: the release under test, and a simulated next release (`banyan_proto::release::next`),
+//! which adds a field to every command once its feature is enabled.
 
 use std::time::Duration;
 
@@ -16,23 +16,23 @@ use crate::support::{alone, application, beside, cluster, expect};
 const WITHIN: Duration = Duration::from_secs(20);
 const THIS: &str = env!("CARGO_PKG_VERSION");
 
-/// Stops a node in order and starts it with another release.
+/// Stops a node gracefully and restarts it with another release.
 async fn replace(cluster: &mut Cluster, node: usize, release: Release) {
     let status = cluster.stop_node(node, WITHIN);
-    assert!(status.success(), "a node that leaves in order ends with success: {status}");
+    assert!(status.success(), "a graceful shutdown exits with success: {status}");
     cluster.set_release(node, release);
     cluster.start_node(node);
     cluster.wait_node(node).await;
 }
 
 async fn is_used(cluster: &Cluster) -> bool {
-    let directory = cluster.status(0).await.expect("a node that runs answers").directory;
+    let directory = cluster.status(0).await.expect("a response").directory;
     directory.expect("a ready node has it").features.iter().any(|feature| feature.name == TOMORROW)
 }
 
 #[test]
-fn a_cluster_is_upgraded_under_load_and_goes_back_only_before_it_is_done() {
-    let seed = Seed::of("upgrade::a_cluster_is_upgraded_under_load_and_goes_back_only_before_it_is_done");
+fn a_cluster_is_upgraded_under_load_and_can_roll_back_only_before_the_feature_is_enabled() {
+    let seed = Seed::of("upgrade::a_cluster_is_upgraded_under_load_and_can_roll_back_only_before_the_feature_is_enabled");
     alone(Duration::from_secs(240), || async {
         let mut cluster = cluster(Config { features_after_ms: Some(1), ..Config::default() }).await;
         let load = Load::start(&cluster, &seed, 4).await;
@@ -41,8 +41,8 @@ fn a_cluster_is_upgraded_under_load_and_goes_back_only_before_it_is_done() {
         replace(&mut cluster, 0, Release::This).await;
         replace(&mut cluster, 0, Release::Next).await;
         replace(&mut cluster, 1, Release::Next).await;
-        // A node serves requests before the directory knows its new release.
-        directory_once(&cluster, "both to have said what they are", |state| {
+        // A node serves requests before the metadata group has recorded its new release.
+        directory_once(&cluster, "both nodes to report their release", |state| {
             state.members.iter().filter(|member| member.version == VERSION).count() == 2
         })
         .await;
@@ -60,11 +60,11 @@ fn a_cluster_is_upgraded_under_load_and_goes_back_only_before_it_is_done() {
             state.features.iter().any(|feature| feature.name == TOMORROW)
         })
         .await;
-        let listed = cluster.ctl(&["feature", "list"], 1).await.expect("a node that runs answers");
+        let listed = cluster.ctl(&["feature", "list"], 1).await.expect("a response");
         let tomorrow = listed.lines().find(|line| line.starts_with(TOMORROW)).unwrap_or_default();
         assert!(tomorrow.ends_with("in use"), "{listed}");
 
-        // An older release would lose a part of the log's entries.
+        // An older release would drop fields from the log entries.
         cluster.stop_node(1, WITHIN);
         cluster.set_release(1, Release::This);
         let (status, log) = cluster.start_node_to_fail(1, WITHIN);
@@ -84,7 +84,7 @@ fn a_cluster_is_upgraded_under_load_and_goes_back_only_before_it_is_done() {
 }
 
 #[test]
-fn an_entry_of_a_later_release_stops_the_replica_that_does_not_know_it_and_no_other() {
+fn an_entry_from_a_later_release_stops_only_the_replica_that_cannot_read_it() {
     beside(Duration::from_secs(120), || async {
         let mut cluster = cluster(Config { edges: 1, ..Config::default() }).await;
         let (mut device, instances) = application(&cluster, "early").await;
@@ -92,7 +92,7 @@ fn an_entry_of_a_later_release_stops_the_replica_that_does_not_know_it_and_no_ot
         for node in [0, 1] {
             replace(&mut cluster, node, Release::Hasty).await;
         }
-        // The other application stays on the node that would not have written such an entry.
+        // Keep the other application's leader on the node that would not write such an entry.
         cluster.transfer(&elsewhere, 2).await;
         cluster.transfer(&instances, 0).await;
         let xml = body::content_instance(None, "too early");
@@ -101,7 +101,7 @@ fn an_entry_of_a_later_release_stops_the_replica_that_does_not_know_it_and_no_ot
         let stopped = eventually(WITHIN, async || {
             let log = cluster.node_log(2);
             let line = log.lines().find(|line| line.contains("raft replica stopped"));
-            line.map(str::to_owned).ok_or_else(|| format!("the replica goes on:\n{log}"))
+            line.map(str::to_owned).ok_or_else(|| format!("the replica has not stopped:\n{log}"))
         })
         .await;
         assert!(stopped.contains("apply stopped at entry "), "{stopped}");
@@ -111,11 +111,11 @@ fn an_entry_of_a_later_release_stops_the_replica_that_does_not_know_it_and_no_ot
             expect("a write afterwards", 201, device.create(collection, &xml).await);
             expect("a read afterwards", 200, device.retrieve(&format!("{collection}/latest")).await);
         }
-        assert_eq!(cluster.leader(&elsewhere).await, 2, "its other replicas go on");
+        assert_eq!(cluster.leader(&elsewhere).await, 2, "the node's other replicas continue");
     });
 }
 
-/// Creates an application in another shard than `instances`.
+/// Creates an application in a different shard from `instances`.
 async fn neighbour(cluster: &Cluster, instances: &str) -> (cluster_tests::device::Device, String) {
     let shard = cluster.shard(instances).await;
     for number in 0.. {

@@ -1,5 +1,5 @@
-//! Wrong clocks are noticed: a member's is named by the log, the metrics and `banyan ctl status`, and an edge says that the
-//! nodes' certificates are not valid yet.
+//! Clock skew is detected. The log, the metrics and `banyan ctl status` name a member with a wrong clock, and an edge
+//! with a wrong clock reports that the nodes' certificates are not valid yet.
 
 use std::path::Path;
 use std::process::Command;
@@ -16,7 +16,7 @@ use crate::support::{beside, cluster};
 
 const WITHIN: Duration = Duration::from_secs(60);
 
-/// Loaded before libc: the wall clock is ahead by as many seconds as `CLOCK_AHEAD_S` says.
+/// Preloaded before libc to advance the wall clock by `CLOCK_AHEAD_S` seconds.
 const SHIM: &str = "
 #include <stdlib.h>
 #include <sys/syscall.h>
@@ -29,10 +29,10 @@ int clock_gettime(clockid_t clock, struct timespec *now) {
 }
 ";
 
-/// Starts a program whose clock is wrong.
+/// Starts a process with a skewed clock.
 fn start_with_clock(name: &str, mut command: Command, ahead_s: i64, folder: &Path) -> Process {
     command.env("LD_PRELOAD", compile(folder)).env("CLOCK_AHEAD_S", ahead_s.to_string());
-    Process::start(name, command, folder).expect("the program starts")
+    Process::start(name, command, folder).expect("the process starts")
 }
 
 fn compile(folder: &Path) -> String {
@@ -45,18 +45,18 @@ fn compile(folder: &Path) -> String {
     shim.display().to_string()
 }
 
-/// Returns the offsets that the directory's leader reports.
+/// Returns the clock offsets that the metadata group's leader reports.
 async fn offsets(cluster: &Cluster) -> Vec<(String, f64)> {
     let mut offsets = Vec::new();
     for admin in &cluster.node_admins()[..cluster.len()] {
-        let metrics = Metrics::read(admin).await.expect("a running node tells its metrics");
+        let metrics = Metrics::read(admin).await.expect("the metrics");
         offsets.extend(metrics.by_label("banyan_clock_offset_seconds", "member"));
     }
     offsets
 }
 
 #[test]
-fn a_member_whose_clock_is_a_day_ahead_is_named() {
+fn a_member_whose_clock_is_a_day_ahead_is_reported() {
     beside(Duration::from_secs(180), || async {
         let cluster = cluster(Config { edges: 0, spares: 1, ..Config::default() }).await;
         eventually(WITHIN, async || {
@@ -72,7 +72,7 @@ fn a_member_whose_clock_is_a_day_ahead_is_named() {
         let start = Instant::now();
         let line = format!("attention the clock of {member} is 1d ahead of the others");
         loop {
-            let status = cluster.ctl(&["status"], 0).await.expect("it answers");
+            let status = cluster.ctl(&["status"], 0).await.expect("a response");
             if status.lines().any(|said| said == line) {
                 break;
             }
@@ -87,7 +87,7 @@ fn a_member_whose_clock_is_a_day_ahead_is_named() {
             let log = cluster.node_log(node);
             log.lines().any(|line| line.contains("the clock of a member differs") && line.contains(member))
         });
-        assert!(warned, "the directory's leader has logged it");
+        assert!(warned, "the metadata group's leader logs a warning");
     });
 }
 
@@ -105,9 +105,9 @@ async fn says(admin: &str, text: &str) {
 }
 
 #[test]
-fn an_edge_says_why_no_node_answers() {
+fn an_edge_reports_why_no_node_responds() {
     beside(Duration::from_secs(180), || async {
-        let certificates = tempfile::tempdir().expect("a temporary folder");
+        let certificates = tempfile::tempdir().expect("a temporary directory");
         let folder = certificates.path().join("made");
         let binaries = binaries::build();
         let certs = Command::new(&binaries.node).arg("certs").arg(&folder).output().expect("it can be run");
@@ -131,7 +131,7 @@ fn an_edge_says_why_no_node_answers() {
         says(&admin, &format!("{}: not reachable: Connection refused", cluster.node_rpc(0))).await;
         cluster.start_node(0);
         says(&admin, "not valid yet").await;
-        // It warns after five seconds, then after ten more.
+        // The edge logs a warning after five seconds, then after ten more.
         eventually(WITHIN, async || match edge.log() {
             log if log.contains("not valid yet") => Ok(()),
             log => Err(log),

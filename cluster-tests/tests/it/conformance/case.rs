@@ -3,18 +3,18 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Time limit for an effect that follows a response.
+/// Timeout for an effect that follows a response.
 const SOON: Duration = Duration::from_secs(5);
 
-/// A case: a clause, a sentence, and its requests and expectations.
+/// A test case: a clause, a descriptive sentence, and the requests with their expectations.
 #[derive(Clone, Debug)]
 pub(crate) struct Case {
     /// `<file>/<sentence>`.
     pub(crate) name: String,
     pub(crate) clause: String,
-    /// The case has its own bodies, so a run in a second representation would be the same.
+    /// The case has literal bodies, so a run in the second representation would be identical.
     pub(crate) once: bool,
-    /// The case registers nothing in advance.
+    /// The case does not register an application in advance.
     pub(crate) bare: bool,
     pub(crate) steps: Vec<Step>,
 }
@@ -43,7 +43,7 @@ pub(crate) enum Action {
         name: String,
         statuses: Vec<u16>,
     },
-    /// Creates a resource that most other cases need, too: application, container, scl, accessRight.
+    /// Creates a resource that many cases need: an application, container, scl or accessRight.
     Make {
         what: CommonResource,
         name: String,
@@ -139,8 +139,8 @@ pub(crate) enum Expectation {
 pub(crate) fn all(only: Option<&str>) -> Vec<Case> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/conformance/cases");
     let mut files: Vec<PathBuf> = std::fs::read_dir(&folder)
-        .expect("the cases stand beside the tests")
-        .map(|entry| entry.expect("a folder can be listed").path())
+        .expect("the cases directory exists")
+        .map(|entry| entry.expect("a directory can be listed").path())
         .filter(|path| path.extension().is_some_and(|extension| extension == "txt"))
         .collect();
     files.sort();
@@ -256,7 +256,7 @@ fn peer_action(peer: &str, rest: &str) -> Result<Action, String> {
         let answer = Answer { status: code(status)?, headers, body: body(rest)? };
         return Ok(Action::Answers { peer, method: method.to_owned(), path: path.to_owned(), answer });
     }
-    Err("neither a step nor what a peer does".to_owned())
+    Err("not a valid step or peer action".to_owned())
 }
 
 fn request(text: &str) -> Result<Request, String> {
@@ -281,7 +281,7 @@ fn headers(text: &str) -> Result<(Headers, &str), String> {
     let mut headers = Vec::new();
     let mut rest = text.trim();
     while let Some(after) = rest.strip_prefix('[') {
-        let (header, after) = after.split_once(']').ok_or("a header does not end")?;
+        let (header, after) = after.split_once(']').ok_or("unterminated header")?;
         let (name, value) = header.split_once(':').ok_or("a header without a colon")?;
         headers.push((name.to_owned(), value.trim().to_owned()));
         rest = after.trim();
@@ -294,7 +294,7 @@ fn body(text: &str) -> Result<Body, String> {
         return Ok(Body::None);
     }
     let Some(raw) = text.strip_prefix("raw ") else { return Ok(Body::Abstract(text.to_owned())) };
-    let (media_type, text) = raw.split_once(" '").ok_or("a raw body stands in quotes")?;
+    let (media_type, text) = raw.split_once(" '").ok_or("a raw body must be quoted")?;
     let text = text.strip_suffix('\'').ok_or("a raw body ends with a quote")?;
     let media_type = (media_type != "-").then(|| media_type.to_owned());
     Ok(Body::Raw { media_type, text: text.to_owned() })
@@ -347,12 +347,12 @@ fn statuses(text: &str) -> Result<Vec<u16>, String> {
 }
 
 fn code(text: &str) -> Result<u16, String> {
-    text.trim().parse().map_err(|_| format!("{text} is no status"))
+    text.trim().parse().map_err(|_| format!("{text} is not a valid status"))
 }
 
 fn duration(text: &str) -> Result<Duration, String> {
     let text = text.trim();
-    let number = |digits: &str| digits.parse::<u64>().map_err(|_| format!("{text} is no duration"));
+    let number = |digits: &str| digits.parse::<u64>().map_err(|_| format!("{text} is not a valid duration"));
     match text.strip_suffix("ms") {
         Some(digits) => Ok(Duration::from_millis(number(digits)?)),
         None => Ok(Duration::from_secs(number(text.strip_suffix('s').ok_or("no unit")?)?)),
@@ -360,14 +360,14 @@ fn duration(text: &str) -> Result<Duration, String> {
 }
 
 #[test]
-fn the_cases_can_be_read_and_are_enough() {
+fn at_least_250_cases_parse_and_every_known_failure_exists() {
     let cases = all(None);
     assert!(cases.len() >= 250, "{} cases", cases.len());
     let expected_failures = super::ledger::not_yet();
     for name in expected_failures.keys() {
         assert!(
             cases.iter().any(|case| case.name == *name),
-            "not_yet.txt speaks of {name}, which is no case"
+            "not_yet.txt lists the unknown case {name}"
         );
     }
 }

@@ -1,4 +1,4 @@
-//! Sends the requests of cases by CoAP over UDP, and returns the answers as HTTP would have them.
+//! Sends the requests of cases with CoAP over UDP, and converts the responses to their HTTP equivalents.
 
 use banyan_coap::protocol::{Block, Code, Kind, Message, option};
 use bytes::Bytes;
@@ -17,7 +17,7 @@ const FORMATS: [(u32, &str); 5] = [
 ];
 const BLOCK_BYTES: usize = 1_024;
 
-/// The cases whose answers differ from those of HTTP, and why.
+/// The cases whose CoAP responses differ from the HTTP responses, with the reason.
 pub(crate) const DIFFERENCES: [(&str, &str); 8] = [
     (
         "access_rights/without a requestingEntity the answer is 402 (D-5)",
@@ -25,17 +25,17 @@ pub(crate) const DIFFERENCES: [(&str, &str); 8] = [
     ),
     ("discovery/discovery needs a requestingEntity but no right of its own", "the same"),
     ("applications/characters of a name travel percent-encoded", "options are not escaped"),
-    ("errors/an address that is none is refused", "so none is escaped wrongly"),
+    ("errors/an address that is none is refused", "so there are no invalid escapes"),
     (
         "discovery/a searchPrefix of another SCL is that SCL's to search (procedures 11.6)",
-        "the edge escapes the query anew",
+        "the edge re-escapes the query",
     ),
     ("limits/a very long address is refused", "a long option gets 4.02"),
     ("retargeting/an unknown SCL is not found", "it gets 5.05"),
     ("retargeting/method, body and media type travel unchanged", "Location-Path has no host"),
 ];
 
-/// Returns true if CoAP can say all that a case sends and expects.
+/// Returns true if CoAP can express everything that a case sends and expects.
 pub(crate) fn can_play(case: &Case) -> bool {
     case.steps.iter().all(|step| match &step.action {
         Action::Request { request, statuses, .. } => {
@@ -73,7 +73,7 @@ fn format_of(media_type: &str) -> Option<u32> {
     FORMATS.iter().find(|(_, known)| *known == media_type).map(|(format, _)| *format)
 }
 
-/// Sends a request that is written as HTTP has it.
+/// Translates a raw HTTP request to CoAP and sends it.
 pub(crate) async fn send(edge: &str, http: &[u8]) -> Reply {
     let end = http.windows(4).position(|octets| octets == b"\r\n\r\n").expect("a head");
     let head = String::from_utf8_lossy(&http[..end]);
@@ -147,7 +147,7 @@ fn unescape(text: &str) -> Vec<u8> {
     octets
 }
 
-/// Sends a message, and returns its response. Answers pings.
+/// Sends a message and returns its response. Responds to pings.
 async fn exchange(socket: &UdpSocket, request: &mut Message) -> Message {
     request.id = request.id.wrapping_add(1);
     request.token = rand::random::<[u8; 8]>().to_vec().into();

@@ -13,7 +13,7 @@ use super::peer::ReceivedRequest;
 const DOCUMENTS_MAX: usize = 5_000;
 /// Maximum number of documents with the same structure; more than one, because values have a format, too.
 const OF_EACH_MAX: usize = 2;
-/// Bodies that the SCL itself writes as a client. Bodies that it forwards come from the case.
+/// Bodies that the SCL itself generates as a client. Forwarded bodies come from the case.
 const OWN_BODIES: &[&str] = &["notify", "notifyCollection", "requestNotify", "responseNotify"];
 
 /// Attributes of a resource's element that partial addressing returns separately (10.39): the schemas declare no

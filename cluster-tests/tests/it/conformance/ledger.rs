@@ -12,7 +12,7 @@ use std::path::Path;
 /// A line does not have the form `<case>: <reason>`.
 pub(crate) fn not_yet() -> BTreeMap<String, String> {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/conformance/not_yet.txt");
-    let text = std::fs::read_to_string(file).expect("the list stands beside the cases");
+    let text = std::fs::read_to_string(file).expect("not_yet.txt exists");
     text.lines()
         .filter(|line| !line.is_empty() && !line.starts_with('#'))
         .map(|line| {

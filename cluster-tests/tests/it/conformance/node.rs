@@ -273,7 +273,7 @@ fn scalar(name: &str, text: &str) -> Value {
         "true" | "false" if BOOLEANS.contains(&name) => Value::Bool(text == "true"),
         _ => match text.parse::<i64>() {
             Ok(number) if NUMBERS.contains(&name) => Value::from(number),
-            // An invalid number is sent as the case wrote it, because it may be meant to be refused.
+            // An invalid number is sent as written, because the case may expect a rejection.
             _ => Value::String(text.to_owned()),
         },
     }
@@ -323,7 +323,7 @@ fn read_json(name: String, value: Value) -> Result<Node, String> {
                         }
                     }
                     _ if is_list_member(&node.name, &member) => {
-                        return Err(format!("{member} below {} is no array", node.name));
+                        return Err(format!("{member} below {} is not an array", node.name));
                     }
                     value => node.children.push(read_json(member, value)?),
                 }
@@ -356,7 +356,7 @@ impl Node {
         nodes
     }
 
-    /// Returns the text of the element, or an empty one.
+    /// Returns the element's text, or an empty string.
     pub(crate) fn text(&self) -> &str {
         self.text.as_deref().unwrap_or_default()
     }
@@ -389,7 +389,7 @@ impl<'a> Reader<'a> {
         }
         if let Some(after) = rest.strip_prefix('[') {
             self.rest = after;
-            let item = list_item(name).ok_or_else(|| format!("{name} is no list"))?;
+            let item = list_item(name).ok_or_else(|| format!("{name} is not a list"))?;
             return Ok(Node { children: self.children(']', Some(item))?, ..new_node(name) });
         }
         // A single word is a member of a list, or an empty element.

@@ -1,5 +1,5 @@
 //! A mock peer: an HTTP server that acts as a subscriber, an application's aPoC or another SCL. It records requests and
-//! answers them according to rules.
+//! responds according to rules.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -79,7 +79,7 @@ impl Peer {
         self.state.rules.lock().push(rule);
     }
 
-    /// Returns the first matching request that no step has used; after `within`, an error with the other requests.
+    /// Returns the first matching request that no step has used. After `within`, fails with the other unused requests.
     pub(crate) async fn take(
         &self,
         method: &str,

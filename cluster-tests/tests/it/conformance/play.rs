@@ -16,10 +16,10 @@ use super::node::{Form, Node};
 use super::peer::{Peer, ReceivedRequest, Rule};
 
 const POLL: Duration = Duration::from_millis(50);
-/// Time limit for a response: longer than any deadline of the edge, shorter than the limit for a case.
+/// Response timeout: longer than any deadline of the edge, and shorter than the case timeout.
 const ANSWER_WITHIN: Duration = Duration::from_secs(15);
 
-/// Time limit for a poll.
+/// Timeout for a long poll.
 const POLL_WITHIN: Duration = Duration::from_secs(25);
 
 /// The system under test.
@@ -28,7 +28,7 @@ pub(crate) struct Deployment {
     pub(crate) name: &'static str,
     /// Addresses of the edges, which receive the requests in turn.
     pub(crate) edges: Vec<String>,
-    /// The address that gets the requests by CoAP in their place.
+    /// If set, requests go to this CoAP address instead of `edges`.
     pub(crate) coap: Option<String>,
     pub(crate) harvest: Harvest,
 }
@@ -100,7 +100,7 @@ impl Player {
                 let edge = self.next_edge();
                 let mut device = Device::new([edge], "").with_timeout(POLL_WITHIN);
                 let task = tokio::spawn(async move {
-                    device.raw(&bytes, false).await.map_err(|e| format!("no answer: {e}"))
+                    device.raw(&bytes, false).await.map_err(|e| format!("no response: {e}"))
                 });
                 self.started.insert(name.clone(), task);
                 Ok(())
@@ -253,7 +253,7 @@ impl Player {
         }
         let index = self.turn % self.devices.len();
         let reply = self.devices[index].raw(&bytes, request.method == "HEAD").await;
-        reply.map_err(|e| format!("{} {}: no answer: {e}", request.method, request.path))
+        reply.map_err(|e| format!("{} {}: no response: {e}", request.method, request.path))
     }
 
     fn bytes(&self, request: &Request) -> Result<Vec<u8>, String> {
@@ -302,9 +302,8 @@ impl Player {
         headers.iter().map(|(name, value)| Ok((name.clone(), self.fill(value)?))).collect()
     }
 
-    /// Replaces `$name` and `${name}`. `$in{60}` and `$ago{60}` are times this number of seconds from now, `$(x*60)`
-    /// repeats a text. `
-    /// ` in a raw body is not replaced, so that bodies are sent exactly as written.
+    /// Expands `$name` and `${name}`. `$in{60}` and `$ago{60}` are the times 60 seconds from now and 60 seconds ago,
+    /// and `$(x*60)` repeats a text. `\n` in a raw body is not expanded, so that bodies are sent exactly as written.
     fn fill(&self, text: &str) -> Result<String, String> {
         let mut filled = String::new();
         let mut rest = text;
@@ -334,7 +333,7 @@ impl Player {
             });
             match self.variables.get(name) {
                 Some(value) => filled.push_str(value),
-                // JSON's own member for text.
+                // `$t` is the JSON member that holds an element's text.
                 None if name == "t" => filled.push_str("$t"),
                 None => return Err(format!("${name} is not known")),
             }
@@ -399,7 +398,7 @@ impl Player {
         self.expect_all(reply, expectations)
     }
 
-    /// Collects the representations inside of other bodies.
+    /// Collects the representations that are embedded in other bodies.
     fn harvest_inner(&self, node: &Node) {
         for inner in node.find("status/resultBody") {
             if let Ok((Some(form), text)) = decoded(inner) {
@@ -558,8 +557,8 @@ pub(crate) fn matches(pattern: &str, text: &str) -> bool {
     rest.ends_with(last)
 }
 
-/// Returns the status that errorInfo must contain; `None` if the standard has no name for it (412) or HTTP itself gives
-/// the response (413, 431).
+/// Returns the status name that errorInfo must contain; `None` if the standard has no name for it (412) or the HTTP
+/// layer generates the response (413, 431).
 fn status_name(status: u16) -> Option<&'static str> {
     Some(match status {
         400 => "STATUS_BAD_REQUEST",
@@ -621,7 +620,7 @@ fn show_received(all: &[ReceivedRequest]) -> String {
 }
 
 #[test]
-fn patterns_match_as_they_say() {
+fn patterns_match_with_wildcards() {
     for (pattern, text, expected) in [
         ("a", "a", true),
         ("a", "ab", false),

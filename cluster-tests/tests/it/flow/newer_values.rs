@@ -1,5 +1,5 @@
-//! A reader that asks for what is newer than its last value misses none, although the values of two meters are collected
-//! in one container, and those of the second meter arrive late.
+//! A reader that polls for values newer than its last one misses none, even though one container collects the values of
+//! two meters and the second meter's values arrive late.
 
 use std::time::{Duration, Instant};
 
@@ -13,10 +13,10 @@ use cluster_tests::subscriber::contents;
 use crate::support::{beside, cluster, expect};
 
 const M2M: &str = "xmlns:m2m=\"http://uri.etsi.org/m2m\"";
-/// Time within which the members of a new cluster agree on the rules of their release.
+/// Time for the members of a new cluster to enable the features of their release.
 const AGREE_WITHIN: Duration = Duration::from_secs(60);
 
-/// Returns a notify about one instance of another container.
+/// Returns a notification about one instance of another container.
 fn notify(id: &str, created: &str) -> String {
     let instance = format!(
         "<m2m:contentInstance {M2M} m2m:id=\"{id}\"><m2m:creationTime>{created}</m2m:creationTime>\
@@ -30,9 +30,9 @@ fn notify(id: &str, created: &str) -> String {
     )
 }
 
-/// Returns the contents of all instances that are newer than the last known one, and its time.
+/// Returns the contents of all instances created after `than`, and the newest creation time.
 async fn newer(device: &mut Device, instances: &str, than: &str) -> (Vec<String>, String) {
-    let reply = device.retrieve(&format!("{instances}?createdAfter={than}")).await.expect("an answer");
+    let reply = device.retrieve(&format!("{instances}?createdAfter={than}")).await.expect("a response");
     let text = reply.text();
     let last = body::elements(text, "contentInstance").last();
     let time = last.and_then(|last| body::element(last, "creationTime")).unwrap_or(than);
@@ -40,7 +40,7 @@ async fn newer(device: &mut Device, instances: &str, than: &str) -> (Vec<String>
 }
 
 #[test]
-fn a_reader_that_asks_for_newer_values_misses_none() {
+fn a_reader_that_polls_for_newer_values_misses_none() {
     beside(Duration::from_secs(150), || async {
         let cluster = cluster(Config::default()).await;
         let mut scl = cluster.device("/m2m");

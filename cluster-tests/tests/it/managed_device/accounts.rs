@@ -1,4 +1,4 @@
-//! The cluster knows devices: an operator lets them in, and every edge does from then on.
+//! The cluster stores device accounts: once an operator adds a device, every edge accepts it.
 
 use std::time::{Duration, Instant};
 
@@ -19,13 +19,13 @@ fn a_device_gets_its_password_from_the_cluster() {
         };
         assert!(matches!(device("guessed").session(["1 BOOT"]).await, Err(SessionError::Refused(401))));
         let first = added(&cluster).await;
-        let show = cluster.ctl(&["device", "show", "a"], 0).await.expect("a device that never came");
+        let show = cluster.ctl(&["device", "show", "a"], 0).await.expect("a device that has never connected");
         assert!(show.contains("it has not had a session"), "{show}");
         let list = cluster.ctl(&["-o", "json", "device", "list"], 0).await.expect("a list");
         assert!(list.contains("\"a\""), "{list}");
         let first_device = device(&first);
         let until = Instant::now() + PATIENCE;
-        // The edge knows for some seconds that there is no such device.
+        // The edge caches for a few seconds that the device does not exist.
         while let Err(error) = first_device.session(["1 BOOT"]).await {
             assert!(Instant::now() < until, "it is still refused: {error}");
             tokio::time::sleep(Duration::from_millis(200)).await;
@@ -36,7 +36,7 @@ fn a_device_gets_its_password_from_the_cluster() {
         let list = cluster.ctl(&["device", "list"], 0).await.expect("a list");
         assert!(list.contains("ACME") && list.contains("1.0"), "{list}");
 
-        // It takes connection requests with credentials that come from the same password.
+        // The device accepts connection requests with credentials derived from the same password.
         tokio::select! {
             () = first_device.run() => {}
             () = async {
@@ -51,20 +51,20 @@ fn a_device_gets_its_password_from_the_cluster() {
         assert!(first_device.effects().contains(&Effect::Rebooted));
 
         let second = added(&cluster).await;
-        device(&second).session(["1 BOOT"]).await.expect("the new password is good at once");
+        device(&second).session(["1 BOOT"]).await.expect("the new password is valid immediately");
         assert!(matches!(device(&first).session(["1 BOOT"]).await, Err(SessionError::Refused(401))));
         cluster.ctl(&["device", "remove", "a"], 0).await.expect("it is removed");
         let until = Instant::now() + PATIENCE;
         while device(&second).session(["1 BOOT"]).await.is_ok() {
-            assert!(Instant::now() < until, "it is still let in");
+            assert!(Instant::now() < until, "the device is still accepted");
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
     });
 }
 
-/// Lets the device `a` in and returns its password.
+/// Adds the device `a` and returns its password.
 async fn added(cluster: &Cluster) -> String {
-    let added = cluster.ctl(&["-o", "json", "device", "add", "a"], 0).await.expect("it is let in");
+    let added = cluster.ctl(&["-o", "json", "device", "add", "a"], 0).await.expect("the device is added");
     let added: Value = serde_json::from_str(&added).expect("JSON");
     assert_eq!(added["user"], "a");
     added["password"].as_str().expect("a password").to_owned()

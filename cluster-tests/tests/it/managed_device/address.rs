@@ -1,4 +1,4 @@
-//! A device behind NAT tells its new address outside by itself, because the edge has asked it to.
+//! The edge configures a device behind NAT to report changes of its public address.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use super::start_for_device;
 use crate::support::{expect, waiting};
 
 #[test]
-fn a_device_tells_its_new_address_outside() {
+fn a_device_reports_its_new_public_address() {
     waiting(Duration::from_secs(120), || async {
         let (_cluster, mut edge, mut application) = start_for_device("a").await;
         let address = edge.devices.clone();
@@ -29,6 +29,6 @@ fn a_device_tells_its_new_address_outside() {
         rpcs = device.session(["1 BOOT"]).await.expect("a session");
         assert_eq!(orders(&rpcs), 0, "once is enough: {rpcs:?}");
         rpcs = device.session(["0 BOOTSTRAP"]).await.expect("a session");
-        assert_eq!(orders(&rpcs), 1, "it has forgotten it: {rpcs:?}");
+        assert_eq!(orders(&rpcs), 1, "a bootstrap resets the attribute: {rpcs:?}");
     });
 }

@@ -1,4 +1,5 @@
-//! Devices that are hard to wake: behind NAT, which gives them other ports, or with credentials of their own.
+//! Devices that are hard to wake: behind a NAT that changes their port, or with their own connection request
+//! credentials.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -34,7 +35,7 @@ fn a_device_behind_nat_is_woken_through_the_port_that_it_keeps_open() {
         let scl = expect("the scl", 200, application.retrieve("/m2m/scls/a").await);
         assert_eq!(element(scl.text(), "remTriggerAddr"), Some(format!("udp://{outside}").as_str()));
 
-        // The NAT gives it another port.
+        // The NAT assigns the device another port.
         let moved = UdpSocket::bind("127.0.0.1:0").await.expect("a port");
         let change = [&[0, 1, 0, 4][..], &[8; 16], &[0xC0, 0x02, 0, 0]].concat();
         moved.send_to(&change, server).await.expect("a binding request");
@@ -67,12 +68,13 @@ async fn received(port: &UdpSocket, from: SocketAddr) -> Vec<u8> {
     let mut datagram = [0; 1_500];
     let received = tokio::time::timeout(PATIENCE, port.recv_from(&mut datagram)).await;
     let (length, sender) = received.expect("a datagram in time").expect("a datagram");
-    assert_eq!(sender, from, "a NAT lets in nobody else");
+    assert_eq!(sender, from, "a NAT drops datagrams from other senders");
     datagram[..length].to_vec()
 }
 
-/// Answers connection requests as programs in C do: it looks for the header letter by letter, writes its own over several lines, and
-/// closes the connection in place of the last one. Only this user may wake it. Sends a message for each request that it accepts.
+/// Handles connection requests as agents written in C do: matches the header case-sensitively, folds its own header
+/// over several lines, and closes the connection instead of sending the final empty line. Only `user` may wake the
+/// device. Sends a message on `accepted` for each accepted request.
 async fn agent(listener: TcpListener, user: &str, accepted: tokio::sync::mpsc::Sender<()>) {
     while let Ok((mut stream, _)) = listener.accept().await {
         let mut request = Vec::new();
@@ -97,7 +99,7 @@ async fn agent(listener: TcpListener, user: &str, accepted: tokio::sync::mpsc::S
 }
 
 #[test]
-fn a_box_with_credentials_of_its_own_is_woken_with_those_of_the_settings() {
+fn a_device_with_its_own_credentials_is_woken_with_the_configured_ones() {
     waiting(Duration::from_secs(180), || async {
         let (cluster, mut edge, mut application) = start_for_device("a").await;
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
@@ -111,7 +113,7 @@ fn a_box_with_credentials_of_its_own_is_woken_with_those_of_the_settings() {
 
         let refused = "the device refuses the credentials";
         let wake = ["device", "wake", "a", "--seconds", "5"];
-        cluster.ctl(&wake, 0).await.expect_err("it does not come");
+        cluster.ctl(&wake, 0).await.expect_err("the device does not connect");
         let until = Instant::now() + PATIENCE;
         loop {
             let output = cluster.ctl(&["device", "show", "a"], 0).await.expect("the device");
@@ -121,7 +123,7 @@ fn a_box_with_credentials_of_its_own_is_woken_with_those_of_the_settings() {
             assert!(Instant::now() < until, "{output}");
             tokio::time::sleep(Duration::from_millis(500)).await;
         }
-        let why = cluster.ctl(&wake, 0).await.expect_err("it does not come");
+        let why = cluster.ctl(&wake, 0).await.expect_err("the device does not connect");
         assert!(why.contains(refused), "{why}");
         let strangers = cluster.ctl(&["device", "strangers"], 0).await.expect("a list");
         assert!(!strangers.contains(refused), "{strangers}");

@@ -1,4 +1,4 @@
-//! A campaign rolls firmware out to a group, and stops itself when too many devices fail.
+//! A campaign rolls out firmware to a group, and stops automatically when too many devices fail.
 //!
 //! `BANYAN_BOXES` sets the number of devices (100).
 
@@ -74,7 +74,7 @@ fn a_campaign_stops_itself_when_too_many_devices_fail() {
 }
 
 #[test]
-fn a_campaign_takes_back_what_its_device_has_not_fetched() {
+fn a_campaign_cancels_commands_that_a_device_has_not_fetched() {
     waiting(Duration::from_secs(120), || async {
         let cluster = cluster(Config::single()).await;
         let edge = Edge::start(&cluster, &["a"]).await;
@@ -118,7 +118,7 @@ fn a_campaign_takes_back_what_its_device_has_not_fetched() {
     });
 }
 
-/// Returns a campaign that downloads a file, with further elements.
+/// Returns a campaign that downloads a file, with additional elements.
 fn campaign(name: &str, url: &str, further: &str) -> String {
     format!(
         "<m2m:mgmtObj xmlns:m2m=\"http://uri.etsi.org/m2m\" xmlns:c=\"urn:banyan:campaign\" m2m:id=\"{name}\"><m2m:searchStrings>\
@@ -131,18 +131,18 @@ fn has_ended(progress: &str) -> bool {
     element(progress, "end").is_some() && element(progress, "running").is_none()
 }
 
-/// Runs a campaign and returns its progress at its end.
+/// Runs a campaign and returns its final progress.
 async fn run(operator: &mut Device, name: &str, url: &str, further: &str) -> String {
     expect("campaign", 201, operator.create(CAMPAIGNS, &campaign(name, url, further)).await);
     progress_when(operator, name, has_ended).await
 }
 
-/// Waits for this progress of a campaign.
+/// Waits until a campaign's progress satisfies `is_there`.
 async fn progress_when(operator: &mut Device, name: &str, is_there: impl Fn(&str) -> bool) -> String {
     let path = format!("{CAMPAIGNS}/{name}/progress");
     let mut changed = (String::new(), Instant::now());
     loop {
-        let reply = operator.retrieve(&path).await.expect("an answer");
+        let reply = operator.retrieve(&path).await.expect("a response");
         let progress = if reply.status == 200 { reply.text().to_owned() } else { String::new() };
         if is_there(&progress) {
             return progress;
@@ -150,7 +150,7 @@ async fn progress_when(operator: &mut Device, name: &str, is_there: impl Fn(&str
         if progress != changed.0 {
             changed = (progress, Instant::now());
         }
-        assert!(changed.1.elapsed() < PATIENCE, "it does not go on: {}", changed.0);
+        assert!(changed.1.elapsed() < PATIENCE, "the campaign has stalled: {}", changed.0);
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
 }

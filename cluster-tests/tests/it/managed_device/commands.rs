@@ -1,4 +1,4 @@
-//! What applications do with a device that works as it should.
+//! Management operations on a well-behaved device.
 
 use std::time::Duration;
 
@@ -17,11 +17,11 @@ fn an_application_reads_restarts_updates_and_configures_a_device() {
     beside(Duration::from_secs(120), || async {
         let (cluster, edge, mut application) = start_for_device("a").await;
         let device = CwmpBox::new(edge.device("a"));
-        // From here on the device is awake and answers connection requests.
+        // From here on, the device is awake and responds to connection requests.
         tokio::select! {
             () = device.run() => {}
             () = async {
-                // They are written at the same time.
+                // These resources are created concurrently.
                 let objects = ["deviceInfo", "memory", "reboot", "download", "firmware/current/firmwareAction"];
                 let paths = objects.iter().map(|object| format!("{MGMT_OBJS}/{object}"));
                 until_all_exist(&mut application, PATIENCE, paths).await;
@@ -53,7 +53,7 @@ fn an_application_reads_restarts_updates_and_configures_a_device() {
                 subscriber.wait("/n", PATIENCE, is_told).await.expect("the new version is notified");
                 assert_eq!(files.fetch_count("/firmware"), 1);
 
-                // Any object of the data model.
+                // Any object of the data model can be mapped.
                 let object = |id: &str, content: &str| {
                     format!("<m2m:mgmtObj xmlns:m2m=\"http://uri.etsi.org/m2m\" {id}>{content}</m2m:mgmtObj>")
                 };
@@ -81,7 +81,7 @@ fn an_application_reads_restarts_updates_and_configures_a_device() {
 }
 
 #[test]
-fn a_device_that_cannot_be_woken_gets_a_change_when_it_comes() {
+fn a_device_that_cannot_be_woken_gets_a_change_in_its_next_session() {
     waiting(Duration::from_secs(120), || async {
         let (_cluster, edge, mut application) = start_for_device("a").await;
         let device = CwmpBox::new(edge.device("a"));
@@ -102,7 +102,7 @@ fn a_device_that_cannot_be_woken_gets_a_change_when_it_comes() {
             reply.expect("a reply").status
         };
         assert_eq!(change().await, 202, "it is accepted");
-        // Its first try is over by then.
+        // Wait until the first attempt has timed out.
         tokio::time::sleep(Duration::from_secs(11)).await;
         let name = "Device.ManagementServer.PeriodicInformInterval";
         assert_eq!((change().await, device.value(name).as_deref()), (202, Some("3600")));
@@ -121,7 +121,7 @@ fn a_device_that_cannot_be_woken_gets_a_change_when_it_comes() {
 }
 
 #[test]
-fn what_a_device_refuses_is_the_result_of_its_command() {
+fn a_device_fault_becomes_the_result_of_the_command() {
     beside(Duration::from_secs(120), || async {
         let (_cluster, edge, mut application) = start_for_device("a").await;
         let device = CwmpBox::new(edge.device("a"));
@@ -154,7 +154,7 @@ fn what_a_device_refuses_is_the_result_of_its_command() {
 }
 
 #[test]
-fn an_application_learns_where_a_device_is_if_it_may_read_what_it_is() {
+fn an_application_gets_a_device_location_only_if_it_may_read_the_device_info() {
     waiting(Duration::from_secs(120), || async {
         let (cluster, edge, mut owner) = start_for_device("a").await;
         let container = "<m2m:locationContainer xmlns:m2m=\"http://uri.etsi.org/m2m\" m2m:id=\"a\"><m2m:searchStrings><m2m:searchString>\
@@ -180,7 +180,7 @@ fn an_application_learns_where_a_device_is_if_it_may_read_what_it_is() {
         let path = format!("{MGMT_OBJS}/deviceInfo/accessRightID");
         let body =
             format!("<m2m:accessRightID xmlns:m2m=\"http://uri.etsi.org/m2m\">{id}</m2m:accessRightID>");
-        expect("it governs", 200, owner.update(&path, &body).await);
+        expect("assign the accessRight", 200, owner.update(&path, &body).await);
         sessions(&device, "1 BOOT").await.expect("a session");
         let accept = [("accept", "*/*")];
         let position = expect("the position", 200, fleet.request("GET", latest, &accept, b"").await);

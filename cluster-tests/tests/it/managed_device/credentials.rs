@@ -1,4 +1,4 @@
-//! A device is rejected at every edge once its credential is removed, replaced or deleted, also in the middle of a session.
+//! Every edge rejects a device once its credential is removed, replaced or deleted, even in the middle of a session.
 
 use std::time::{Duration, Instant};
 
@@ -68,7 +68,7 @@ fn a_removed_device_cannot_use_its_password_from_the_settings_for_data() {
 }
 
 #[test]
-fn a_session_ends_when_its_entry_is_deleted_from_the_credentials_file() {
+fn a_session_closes_when_its_entry_is_deleted_from_the_credentials_file() {
     waiting(Duration::from_secs(180), || async {
         let cluster = cluster(Config::single()).await;
         let edge = Edge::start(&cluster, &["a", "b"]).await;
@@ -87,7 +87,7 @@ fn a_session_ends_when_its_entry_is_deleted_from_the_credentials_file() {
 }
 
 #[test]
-fn the_old_password_ends_at_every_edge_when_the_new_one_is_first_used() {
+fn the_old_password_expires_at_every_edge_when_the_new_one_is_first_used() {
     waiting(Duration::from_secs(180), || async {
         let cluster = cluster(Config { keys: true, ..Config::single() }).await;
         let edges = [Edge::start(&cluster, &["other"]).await, Edge::start(&cluster, &["other"]).await];
@@ -104,7 +104,7 @@ fn the_old_password_ends_at_every_edge_when_the_new_one_is_first_used() {
         let is_wake_password = |effect: &Effect| matches!(effect, Effect::Set(name, _) if name.ends_with("ConnectionRequestPassword"));
         assert!(device.effects().iter().any(is_wake_password), "{:?}", device.effects());
         assert_eq!(inform(&edges[1], "a", &first).await.status, 401);
-        // Within this time the other edge either hears of the revocation or stops using its cache.
+        // Within this time, the other edge either receives the revocation or stops using its cache.
         tokio::time::sleep(Duration::from_secs(2)).await;
         assert_eq!(next_request(&edges[0], &old_session).await, 401);
         assert_eq!(inform(&edges[0], "a", &first).await.status, 401);
@@ -157,7 +157,8 @@ fn logins_count_against_the_rate_limits() {
                 replies.iter().map(|reply| reply.status).collect::<Vec<_>>()
             );
 
-            // A session has more requests than the limit allows in a second, and is delayed rather than broken off.
+            // A session has more requests than the per-second limit allows. The edge throttles it instead of aborting
+            // it.
             let until = Instant::now() + PATIENCE;
             while let Err(error) = CwmpBox::new(edge.device("a")).session(["1 BOOT"]).await {
                 assert!(Instant::now() < until, "{limit}: {error}");
@@ -199,10 +200,10 @@ async fn until_status(edge: &Edge, user: &str, password: &str, expected: u16) {
     eventually(PATIENCE, attempt).await;
 }
 
-/// Returns the status with which a device reads its own scl over HTTP.
+/// Returns the HTTP status that a device gets when it reads its own scl.
 async fn data_status(edge: &Edge, user: &str) -> u16 {
     let login = format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:{FACTORY_PASSWORD}")));
-    // The address of this edge is not among the authorities of the cluster.
+    // This edge's address is not one of the cluster's authorities.
     let request = format!("GET /m2m/scls/{user} HTTP/1.1\r\nhost: nscl\r\nauthorization: {login}\r\n\r\n");
     Device::new([&edge.http], "").raw(request.as_bytes(), false).await.expect("a response").status
 }
@@ -215,7 +216,8 @@ async fn until_data_status(edge: &Edge, user: &str, expected: u16) {
     eventually(PATIENCE, attempt).await;
 }
 
-/// Waits until the device `a` can no longer log in. It tries OMA DM, because an Inform would replace an open TR-069 session.
+/// Waits until the device `a` can no longer authenticate. Probes with OMA DM, because an Inform would replace an open
+/// TR-069 session.
 async fn until_rejected(edge: &Edge, password: &str) {
     until_async("the device is rejected", async || !oma_dm::logs_in(edge, password).await).await;
 }

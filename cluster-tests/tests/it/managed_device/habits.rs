@@ -1,4 +1,4 @@
-//! Devices that differ from the standard: each is described in the tree and gets its firmware once.
+//! Devices with quirks: each gets a deviceInfo resource and downloads its firmware at most once.
 
 use std::time::Duration;
 
@@ -12,10 +12,11 @@ use futures_util::future::join_all;
 use super::{Edge, all_registered, ended, execute, fault_code, outcome, sessions, start_for_device};
 use crate::support::{beside, cluster, expect, waiting};
 
-/// Sessions that a device may need until one succeeds.
+/// Maximum number of attempts until a session succeeds.
 const TRIES: usize = 8;
 
-/// Each device with its habits, and the fault code of its firmware update; empty: its end is not known yet.
+/// Returns each device with its quirks and the expected fault code of its firmware update. An empty code means that the
+/// outcome is still unknown.
 fn devices() -> Vec<(&'static str, Habits, &'static str)> {
     macro_rules! devices {
         ($($code:literal: $($habit:ident),+;)+) => {
@@ -33,7 +34,7 @@ fn devices() -> Vec<(&'static str, Habits, &'static str)> {
         "0": empty_request_first, empty_request_for_unknown_rpc, restarts_at_once;
         "0": empty_transfer_complete, no_transfer_events;
         "9010": downloads_fail;
-        // It drops the session with the order.
+        // These devices drop the session that carries the command.
         "": no_transfer_complete, second_inform;
     };
     devices.push(("names_max", Habits { names_max: 5, ..Habits::default() }, "0"));
@@ -43,7 +44,7 @@ fn devices() -> Vec<(&'static str, Habits, &'static str)> {
 }
 
 #[test]
-fn devices_with_every_habit_get_their_firmware_once() {
+fn devices_with_every_quirk_get_their_firmware_once() {
     beside(Duration::from_secs(240), || async {
         let cluster = cluster(Config::single()).await;
         let devices = devices();
@@ -102,7 +103,7 @@ async fn manage(
 }
 
 #[test]
-fn a_restart_waits_for_the_end_of_a_download() {
+fn a_restart_waits_for_a_download_to_finish() {
     waiting(Duration::from_secs(120), || async {
         let (_cluster, edge, mut application) = start_for_device("a").await;
         let habits = Habits { restart_ends_transfers: true, ..Habits::default() };
@@ -126,7 +127,7 @@ fn a_restart_waits_for_the_end_of_a_download() {
     });
 }
 
-/// Opens sessions until one succeeds, and those that follow from it.
+/// Retries until a session and its follow-up sessions succeed.
 async fn inform(device: &CwmpBox, event: &'static str) -> Result<(), String> {
     let mut why = String::new();
     for _ in 0..TRIES {

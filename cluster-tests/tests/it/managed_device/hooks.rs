@@ -1,4 +1,4 @@
-//! Web hooks of the operator: one sends an SMS to a device, the other knows where it is.
+//! The operator's webhooks: one sends an SMS to a device, and the other returns its location.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -21,7 +21,7 @@ const POSITION: &str = r#"{"type": "Feature", "geometry": {"type": "Point", "coo
     "properties": {"accuracy": 50}}"#;
 
 #[test]
-fn hooks_wake_a_device_and_know_where_it_is() {
+fn hooks_wake_and_locate_a_device() {
     waiting(Duration::from_secs(120), || async {
         let questions: Arc<Mutex<Vec<Value>>> = Arc::default();
         let shared = Arc::clone(&questions);
@@ -74,7 +74,7 @@ fn hooks_wake_a_device_and_know_where_it_is() {
             BASE64_STANDARD.decode(sms["notification"].as_str().expect("a text")).expect("Base64");
         assert!(notification.ends_with(b"\x06banyan"), "{notification:?}");
 
-        // Whoever may read what the device is learns where it is.
+        // An application that may read the deviceInfo also gets the location.
         let described = "<m2m:mgmtObj xmlns:m2m=\"http://uri.etsi.org/m2m\" m2m:id=\"deviceInfo\"><m2m:moID>x</m2m:moID></m2m:mgmtObj>";
         expect("a description", 201, owner.create("/m2m/scls/a/mgmtObjs", described).await);
         let (mut fleet, _) = application(&cluster, "fleet").await;
@@ -83,7 +83,7 @@ fn hooks_wake_a_device_and_know_where_it_is() {
         expect("a right", 201, owner.create("/m2m/scls/a/accessRights", &right).await);
         let id = "<m2m:accessRightID xmlns:m2m=\"http://uri.etsi.org/m2m\">/m2m/scls/a/accessRights/r</m2m:accessRightID>";
         let governed = "/m2m/scls/a/mgmtObjs/deviceInfo/accessRightID";
-        expect("it governs", 200, owner.update(governed, id).await);
+        expect("assign the accessRight", 200, owner.update(governed, id).await);
         let container = "<m2m:locationContainer xmlns:m2m=\"http://uri.etsi.org/m2m\" m2m:id=\"a\"><m2m:searchStrings><m2m:searchString>\
             /m2m/scls/a</m2m:searchString></m2m:searchStrings><m2m:locationContainerType>LOCATION_SERVER_BASED\
             </m2m:locationContainerType></m2m:locationContainer>";

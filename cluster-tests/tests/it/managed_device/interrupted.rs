@@ -1,4 +1,4 @@
-//! A firmware update while parts of the cluster die: the file is fetched once, and the command ends once.
+//! A firmware update while parts of the cluster die: the file is fetched once, and the command finishes once.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::support::alone;
 const DOWNLOAD: &str = "/m2m/scls/a/mgmtObjs/download";
 
 #[test]
-fn the_leader_dies_between_the_order_and_the_report() {
+fn a_download_survives_a_leader_crash_before_the_device_reports() {
     alone(Duration::from_secs(120), || async {
         let (mut cluster, edge, mut application) = start_replicated("a").await;
         let device = CwmpBox::new(edge.device("a"));
@@ -29,7 +29,7 @@ fn the_leader_dies_between_the_order_and_the_report() {
 
         let leader = cluster.leader("/m2m/scls/a").await;
         cluster.kill_node(leader);
-        // The device reports again until the next leader has the result.
+        // The device repeats its report until the new leader has stored the result.
         let mut events = device.act().await;
         while let Err(error) = device.session(events.drain(..)).await {
             eprintln!("the device tries again: {error}");
@@ -42,7 +42,7 @@ fn the_leader_dies_between_the_order_and_the_report() {
 }
 
 #[test]
-fn the_edge_dies_while_the_device_answers_the_order() {
+fn a_download_survives_an_edge_crash_while_the_device_responds() {
     alone(Duration::from_secs(120), || async {
         let (_cluster, mut edge, mut application) = start_for_device("a").await;
         let relay = Relay::start(&edge.devices, "<cwmp:Download>").await;
@@ -70,8 +70,8 @@ fn downloads(device: &CwmpBox) -> usize {
     device.effects().iter().filter(|effect| matches!(effect, Effect::Downloaded(_))).count()
 }
 
-/// Stands between a device and an edge. Once the edge has sent a certain text, the connection takes nothing more from the
-/// device.
+/// A TCP relay between a device and an edge. Once the edge has sent a given text, the relay stops forwarding the
+/// device's data on that connection.
 struct Relay {
     address: String,
     passed: Arc<Notify>,

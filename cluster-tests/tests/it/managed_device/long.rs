@@ -1,4 +1,4 @@
-//! A device with much to say is managed like others.
+//! A device that sends very large messages can be managed like any other.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use super::{ended, execute, fault_code, sessions, start_for_device};
 use crate::support::{expect, waiting};
 
 #[test]
-fn a_long_answer_keeps_no_command_from_its_device() {
+fn a_large_response_does_not_block_commands() {
     waiting(Duration::from_secs(180), || async {
         let (_cluster, edge, mut application) = start_for_device("a").await;
         let text = |length: usize| Parameter {
@@ -23,7 +23,7 @@ fn a_long_answer_keeps_no_command_from_its_device() {
         }
         let habits = Habits { lists_everything: true, ..Habits::default() };
         let device = CwmpBox::new(cwmp_box::Config { habits, parameters, ..edge.device("a") });
-        sessions(&device, "1 BOOT").await.expect("it lists all that it has");
+        sessions(&device, "1 BOOT").await.expect("an Inform with all parameters");
 
         let object = "<m2m:mgmtObj xmlns:m2m=\"http://uri.etsi.org/m2m\" m2m:id=\"logs\"><m2m:moID>logs</m2m:moID>\
             <m2m:originalMO>Device.X_ACME.Logs.</m2m:originalMO></m2m:mgmtObj>";

@@ -1,4 +1,5 @@
-//! Objects of a device's data model in the tree: applications add and delete them, and use the actions of ETSI's types.
+//! Objects of a device's data model in the tree: applications add and delete them, and use the actions of the ETSI
+//! mgmtObj types.
 
 use std::time::Duration;
 
@@ -65,7 +66,7 @@ fn an_object_keeps_its_parameters_and_shows_their_new_values() {
             () = async {
                 wait_for_element(&mut application, "deviceInfo", "firmwareVersion", "1.0").await;
                 expect("an object", 201, application.create(MGMT_OBJS, &mgmt_obj("server", SERVER)).await);
-                // A device that has nothing else to do comes for it when it is woken.
+                // An idle device is woken and fetches each change.
                 for value in ["301", "302", "303", "304", "305"] {
                     let changed = format!(
                         "<m2m:mgmtObj xmlns:m2m=\"http://uri.etsi.org/m2m\"><x:PeriodicInformInterval xmlns:x=\"urn:x\">{value}\
@@ -94,7 +95,7 @@ fn an_object_keeps_its_parameters_and_shows_their_new_values() {
 }
 
 #[test]
-fn an_object_that_is_gone_or_has_an_alias_says_so() {
+fn a_missing_or_aliased_object_reports_a_fault() {
     waiting(Duration::from_secs(120), || async {
         let (_cluster, edge, mut application) = start_for_device("a").await;
         let device = CwmpBox::new(edge.device("a"));
@@ -127,7 +128,7 @@ fn an_object_that_is_gone_or_has_an_alias_says_so() {
 }
 
 #[test]
-fn the_actions_of_etsis_types_reach_a_device() {
+fn the_actions_of_etsi_types_reach_a_device() {
     alone(Duration::from_secs(120), || async {
         let (_cluster, edge, mut application) = start_replicated("a").await;
         let enabled = ("Device.WiFi.Radio.{i}.Enable".to_owned(), Parameter::writable(Kind::Boolean, "1"));
@@ -143,7 +144,8 @@ fn the_actions_of_etsis_types_reach_a_device() {
                     let target = format!("{MGMT_OBJS}/{action}");
                     let until = std::time::Instant::now() + PATIENCE;
                     let mut reply = application.request("POST", &target, &[], b"").await;
-                    // A leadership moves soon after the founding, and an action does not outlast that.
+                    // A leadership transfer happens soon after initialization, and an action in progress does not
+                    // survive it.
                     while reply.as_ref().is_ok_and(|reply| reply.status == 503) && std::time::Instant::now() < until {
                         tokio::time::sleep(Duration::from_millis(50)).await;
                         reply = application.request("POST", &target, &[], b"").await;
@@ -180,7 +182,7 @@ fn the_actions_of_etsis_types_reach_a_device() {
 }
 
 #[test]
-fn software_that_was_removed_is_not_shown_any_more() {
+fn uninstalled_software_is_removed_from_the_tree() {
     waiting(Duration::from_secs(120), || async {
         let (_cluster, edge, mut application) = start_for_device("a").await;
         let device = CwmpBox::new(edge.device("a"));
@@ -204,7 +206,7 @@ fn software_that_was_removed_is_not_shown_any_more() {
     });
 }
 
-/// Returns a management object that shows this object of the device.
+/// Returns a mgmtObj that maps the device's object `original`.
 fn mgmt_obj(id: &str, original: &str) -> String {
     format!(
         "<m2m:mgmtObj xmlns:m2m=\"http://uri.etsi.org/m2m\" m2m:id=\"{id}\"><m2m:moID>{id}</m2m:moID>\

@@ -1,4 +1,4 @@
-//! A device with OMA DM is described in the tree and gets its commands, like one with TR-069.
+//! An OMA DM device is described in the tree and receives commands, like a TR-069 device.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use super::strangers::listed;
 use super::{Edge, ended, execute, fault_code, start_for_device};
 use crate::support::{beside, expect, waiting};
 
-/// A node that is no leaf; in it is `SSID`.
+/// An interior node that contains `SSID`.
 const OBJECT: &str = "./Vendor/ACME";
 
 #[test]
@@ -48,7 +48,7 @@ fn a_device_with_oma_dm_is_restarted_and_updated() {
 }
 
 #[test]
-fn a_device_with_a_wrong_password_is_named_and_sent_away() {
+fn a_device_with_a_wrong_password_is_rejected_and_listed() {
     waiting(Duration::from_secs(120), || async {
         let (cluster, edge, _) = start_for_device("a").await;
         let mut device = Device::new([&edge.devices], "");
@@ -132,7 +132,7 @@ impl OpenSession {
     }
 }
 
-/// Returns true if the device `a` can log in with this password.
+/// Returns true if the device `a` can authenticate with this password.
 pub(super) async fn logs_in(edge: &Edge, password: &str) -> bool {
     let headers = [("content-type", "application/vnd.syncml.dm+xml")];
     let mut device = Device::new([&edge.devices], "");
@@ -142,7 +142,7 @@ pub(super) async fn logs_in(edge: &Edge, password: &str) -> bool {
     reply.text().contains("<Data>212</Data>")
 }
 
-/// Opens sessions until a request has succeeded that waits for the device; returns the server's commands.
+/// Opens sessions until `request`, which waits for the device, has succeeded. Returns the server's commands.
 async fn until_done(edge: &Edge, request: impl Future<Output = Result<Reply, Error>>) -> Vec<String> {
     let mut request = std::pin::pin!(request);
     let mut all_commands = Vec::new();
@@ -162,7 +162,7 @@ async fn until_done(edge: &Edge, request: impl Future<Output = Result<Reply, Err
 }
 
 #[test]
-fn nobody_else_goes_on_with_the_session_of_a_device() {
+fn another_client_cannot_continue_a_device_session() {
     waiting(Duration::from_secs(120), || async {
         let (cluster, mut edge, _) = start_for_device("a").await;
         let mut device = Device::new([&edge.devices], "");
@@ -171,12 +171,12 @@ fn nobody_else_goes_on_with_the_session_of_a_device() {
         assert!(first_reply.contains("<Get>"), "{first_reply}");
         let refused = send(&mut stranger, "/", &message(&edge, 2, "")).await;
         assert!(refused.contains("<Data>407</Data>") && !refused.contains("<Get>"), "{refused}");
-        // Other devices may use the same connection to the edge, unless the settings say that there is no proxy.
+        // Other devices may share the connection to the edge, unless `devices.direct` declares that there is no proxy.
         let unknown = send(&mut device, "/", &message(&edge, 2, "")).await;
         assert!(unknown.contains("<Data>407</Data>"), "{unknown}");
         let gone_on = send(&mut device, &reply_path(&first_reply), &message(&edge, 2, "")).await;
         assert!(!gone_on.contains("<Data>407</Data>"), "{gone_on}");
-        // One that never uses the address would be asked the same for ever.
+        // A device that ignores RespURI would otherwise be challenged forever.
         let headers = [("content-type", "application/vnd.syncml.dm+xml")];
         let login = message(&edge, 3, &credentials("open sesame"));
         let reply = device.request("POST", "/", &headers, login.as_bytes()).await;
@@ -191,7 +191,7 @@ fn nobody_else_goes_on_with_the_session_of_a_device() {
     });
 }
 
-/// Returns a message of the device `a` that begins a session or goes on with it.
+/// Returns a message from the device `a` that starts or continues a session.
 fn message(edge: &Edge, number: u32, credentials: &str) -> String {
     format!(
         "<SyncML xmlns=\"SYNCML:SYNCML1.2\"><SyncHdr><VerDTD>1.2</VerDTD><VerProto>DM/1.2</VerProto><SessionID>1</SessionID>\
@@ -216,15 +216,15 @@ async fn send(device: &mut Device, path: &str, message: &str) -> String {
     expect("a message", 200, reply).text().to_owned()
 }
 
-/// Returns the path that the server wants further messages at.
+/// Returns the path of the RespURI, where the server expects further messages.
 fn reply_path(reply: &str) -> String {
     let address = element(reply, "RespURI").expect("an address");
     let path = address.splitn(4, '/').last().expect("a path");
     format!("/{path}")
 }
 
-/// Plays a session of the device `a`, which reports the ends of these commands, and returns the server's commands. The
-/// device accepts everything, and only begins an update.
+/// Runs a session in which the device `a` reports the results in `ends`, and returns the server's commands. The device
+/// accepts every command, but only starts an update without finishing it.
 async fn session(edge: &Edge, password: &str, ends: &[(&str, &str)]) -> Vec<String> {
     let mut device = Device::new([&edge.devices], "");
     let credentials = credentials(password);

@@ -1,5 +1,5 @@
-//! A real nginx between devices and an edge, which sends the requests of all of them over the same connection: each device gets only
-//! what is meant for it.
+//! A real nginx between devices and an edge sends the requests of all devices over one connection. Each device gets
+//! only its own messages.
 
 use std::process::Command;
 use std::time::Duration;
@@ -25,7 +25,7 @@ struct Proxy {
 }
 
 impl Proxy {
-    /// Returns `None` if there is no nginx here.
+    /// Returns `None` if nginx is not installed.
     async fn start(edge: &str) -> Option<Proxy> {
         let program = ["/usr/sbin/nginx", "/usr/bin/nginx"]
             .into_iter()
@@ -34,7 +34,7 @@ impl Proxy {
             banyan_testkit::skip::report("nginx", "apt-get install nginx-light");
             return None;
         };
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let address = format!("127.0.0.1:{}", free_ports(1)[0]);
         let at = folder.path().display();
         let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
@@ -45,10 +45,10 @@ impl Proxy {
              server {{ listen {address}; location / {{ proxy_pass http://edge; proxy_http_version 1.1; \
              proxy_set_header Connection \"\"; }} }}\n}}\n"
         );
-        std::fs::write(folder.path().join("nginx.conf"), settings).expect("the folder can be written");
+        std::fs::write(folder.path().join("nginx.conf"), settings).expect("the directory can be written");
         let mut command = Command::new(program);
         command.args(["-e", "stderr", "-p"]).arg(folder.path()).args(["-c", "nginx.conf"]);
-        let process = Process::start("nginx", command, folder.path()).expect("the program starts");
+        let process = Process::start("nginx", command, folder.path()).expect("the process starts");
         wait_for_listener(&process, &address).await;
         Some(Proxy { address, _process: process, _folder: folder })
     }
@@ -85,7 +85,7 @@ fn a_device_behind_a_proxy_gets_only_its_own_commands() {
 }
 
 #[test]
-fn nobody_takes_over_a_session_behind_a_proxy() {
+fn a_session_behind_a_proxy_cannot_be_hijacked() {
     waiting(Duration::from_secs(120), || async {
         let (_cluster, edge, _) = start_for_device("b").await;
         let Some(proxy) = Proxy::start(&edge.devices).await else { return };

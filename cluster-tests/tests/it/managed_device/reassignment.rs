@@ -1,4 +1,4 @@
-//! The resources of a device follow the accessRight of its scl, unless they were given another one.
+//! A device's resources inherit the accessRight of its scl, unless they were assigned a different one.
 
 use std::time::Duration;
 
@@ -40,7 +40,7 @@ fn the_previous_customer_loses_a_reassigned_device() {
         let rejected =
             expect("values in a new object", 400, acme.create(&mgmt_objs, &server_object(value)).await);
         assert!(rejected.text().contains("create it without values"), "{}", rejected.text());
-        expect("a stranger learns nothing", 404, globex.create(&mgmt_objs, &server_object(value)).await);
+        expect("another customer learns nothing", 404, globex.create(&mgmt_objs, &server_object(value)).await);
         expect("a customer creates", 201, acme.create(&mgmt_objs, &server_object("")).await);
         sessions(&device, "2 PERIODIC").await.expect("a session");
         let server = expect("a customer reads", 200, acme.retrieve(&format!("{mgmt_objs}/server")).await);
@@ -79,7 +79,7 @@ fn the_previous_customer_loses_a_reassigned_device() {
 }
 
 #[test]
-fn the_resources_of_an_unmanaged_gateway_keep_the_default_right() {
+fn the_resources_of_an_unmanaged_gateway_keep_the_default_permissions() {
     waiting(Duration::from_secs(120), || async {
         let cluster = cluster(Config::single()).await;
         super::registered(&cluster, "a").await;

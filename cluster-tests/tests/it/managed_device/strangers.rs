@@ -1,4 +1,4 @@
-//! A device belongs to one scl: nobody else acts for it, sees it, wakes it or manages it.
+//! A device belongs to one scl: no other client can impersonate, see, wake or manage it.
 
 use std::time::{Duration, Instant};
 
@@ -24,7 +24,7 @@ fn another_operators_gateway_cannot_manage_a_device() {
         let device = CwmpBox::new(edge.device("a"));
         sessions(&device, "1 BOOT").await.expect("a session");
 
-        // To the other gateway there is no such device.
+        // The device is invisible to the other gateway.
         let mgmt_objs = "/m2m/scls/a/mgmtObjs";
         for object in ["deviceInfo", "reboot", "reboot/execInstances"] {
             expect(object, 404, other.retrieve(&format!("{mgmt_objs}/{object}")).await);
@@ -34,7 +34,7 @@ fn another_operators_gateway_cannot_manage_a_device() {
         let trigger = body::scl("a", "http://b.example.com/m2m");
         expect("its address", 404, other.update("/m2m/scls/a", &trigger).await);
 
-        // Its own device claims to be this one.
+        // The other gateway's device claims this device's serial number.
         let command = execute(&mut owner, &format!("{mgmt_objs}/reboot"), &[]).await;
         let impostor = CwmpBox::new(cwmp_box::Config { serial: "a".to_owned(), ..edge.device("b") });
         let rpcs = impostor.session(["1 BOOT"]).await.expect("a session");
@@ -47,7 +47,7 @@ fn another_operators_gateway_cannot_manage_a_device() {
 }
 
 #[test]
-fn a_device_proves_its_scl_by_its_certificate() {
+fn a_device_authenticates_with_its_certificate() {
     waiting(Duration::from_secs(120), || async {
         let cluster = cluster(Config::single()).await;
         let mut edge = Edge::start(&cluster, &["b"]).await;
@@ -72,12 +72,12 @@ fn a_device_proves_its_scl_by_its_certificate() {
         assert!(status == 200 && answer.contains("InformResponse"), "{answer}");
         let cookie = answer.lines().find_map(|line| line.strip_prefix("Set-Cookie: ")).expect("a cookie");
         let cookie = format!("cookie: {cookie}\r\n");
-        // It knows no method, so the edge has soon asked everything.
+        // The device supports no methods, so the edge soon runs out of requests.
         while status == 200 {
             (status, answer) = post(&address, &factory, "00D09E-S1", &cookie, "").await;
         }
         assert_eq!(status, 204, "{answer}");
-        expect("what it is", 200, application.retrieve("/m2m/scls/a/mgmtObjs/deviceInfo").await);
+        expect("its deviceInfo", 200, application.retrieve("/m2m/scls/a/mgmtObjs/deviceInfo").await);
 
         cluster.ctl(&["device", "remove", "a"], 0).await.expect("it is removed");
         let until = Instant::now() + PATIENCE;
@@ -100,12 +100,12 @@ async fn post(address: &str, factory: &Factory, name: &str, headers: &str, body:
         format!("POST / HTTP/1.1\r\nhost: n\r\nconnection: close\r\n{headers}content-length: {length}");
     stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes()).await.expect("it is sent");
     let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.expect("an answer");
+    stream.read_to_string(&mut answer).await.expect("a response");
     (answer.get(9..12).and_then(|status| status.parse().ok()).expect("a status"), answer)
 }
 
 #[test]
-fn a_device_is_let_in_while_the_edge_runs() {
+fn a_device_is_added_without_restarting_the_edge() {
     waiting(Duration::from_secs(120), || async {
         let cluster = cluster(Config::single()).await;
         let edge = Edge::start(&cluster, &["a"]).await;
@@ -124,7 +124,7 @@ fn a_device_is_let_in_while_the_edge_runs() {
 }
 
 #[test]
-fn a_device_that_cannot_log_in_leaves_a_trace() {
+fn a_device_that_cannot_authenticate_is_logged_and_listed() {
     waiting(Duration::from_secs(120), || async {
         let cluster = cluster(Config::single()).await;
         let edge = Edge::start(&cluster, &["a", "b"]).await;
@@ -143,7 +143,7 @@ fn a_device_that_cannot_log_in_leaves_a_trace() {
 }
 
 #[test]
-fn without_a_proxy_a_device_may_be_known_by_its_connection() {
+fn without_a_proxy_a_device_can_be_identified_by_its_connection() {
     waiting(Duration::from_secs(120), || async {
         let (_cluster, mut edge, mut application) = start_for_device("a").await;
         edge.restart_with("devices.direct = true\n").await;
@@ -154,7 +154,7 @@ fn without_a_proxy_a_device_may_be_known_by_its_connection() {
     });
 }
 
-/// Waits until the list of refused devices is like this.
+/// Waits until the list of rejected devices satisfies `is_so`.
 pub(super) async fn listed(cluster: &Cluster, is_so: impl Fn(&str) -> bool) {
     let until = Instant::now() + PATIENCE;
     loop {

@@ -1,4 +1,4 @@
-//! Devices that differ from the standard are woken, too.
+//! Devices with quirks can also be woken.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ fn devices() -> Vec<(&'static str, Habits)> {
 }
 
 #[test]
-fn devices_with_every_habit_are_woken_for_a_command() {
+fn devices_with_every_quirk_are_woken_for_a_command() {
     beside(Duration::from_secs(180), || async {
         let cluster = cluster(Config::single()).await;
         let devices = devices();
@@ -42,7 +42,7 @@ fn devices_with_every_habit_are_woken_for_a_command() {
                     while !application.retrieve(&reboot).await.is_ok_and(|reply| reply.status == 200) {
                         tokio::time::sleep(Duration::from_millis(50)).await;
                     }
-                    // The second one finds it at its address of after the first.
+                    // The second command must reach the device at the address that it has after the first reboot.
                     for _ in 0..2 {
                         let command = execute(&mut application, &reboot, &[]).await;
                         assert_eq!(fault_code(&ended(&mut application, &command).await), "0", "{name}");

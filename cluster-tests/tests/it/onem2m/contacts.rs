@@ -61,7 +61,7 @@ fn a_request_moves_on_to_the_next_point_of_contact_unless_it_may_have_arrived() 
         let edge = &cluster.edges()[0];
         let mut operator = Application::with_headers(edge, "From: /m2m\r\n".to_owned());
 
-        // Each case has addresses of its own, so that none profits from what the edge has learned in another.
+        // Each case has its own addresses, so that none benefits from what the edge learned in another.
         let stored = "X-etsi-trpdt: PT20S\r\n";
         for (id, is_listed, headers) in
             [("direct", false, ""), ("listed", true, ""), ("stored", false, stored)]
@@ -79,7 +79,8 @@ fn a_request_moves_on_to_the_next_point_of_contact_unless_it_may_have_arrived() 
             assert_eq!(arrived.len(), 1, "{id}");
         }
 
-        // The first address takes the request and closes the connection. Only the next requests go to the second.
+        // The first address accepts the request and closes the connection. Only later requests go to the second
+        // address.
         let ((broken, mut requests), gateway) = (closing().await, Subscriber::start().await);
         register(&mut operator, "broken", &[], &[&broken, &gateway.contact("")]).await;
         let mut statuses = Vec::new();

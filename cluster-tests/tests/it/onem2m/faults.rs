@@ -1,4 +1,4 @@
-//! Leaders that are killed between a change and its notification, and in the middle of a create that claims a name.
+//! Leaders are killed between a change and its notification, and during a create that reserves a name.
 
 use std::time::{Duration, Instant};
 
@@ -15,9 +15,9 @@ use crate::support::{beside, cluster, waiting};
 /// Registers an AE, with a container `data`.
 async fn register(cluster: &Cluster, id: &str, name: &str) -> Application {
     let mut application = Application::new(&cluster.edges()[0], id);
-    application.create("cse-in", 2, &ae(name)).await.expect("an answer").expect(2001);
+    application.create("cse-in", 2, &ae(name)).await.expect("a response").expect(2001);
     let container = json!({ "m2m:cnt": { "rn": "data" } });
-    application.create(id, 3, &container).await.expect("an answer").expect(2001);
+    application.create(id, 3, &container).await.expect("a response").expect(2001);
     application
 }
 
@@ -26,21 +26,21 @@ fn ae(name: &str) -> Json {
 }
 
 #[test]
-fn every_event_is_notified_in_order_across_kills_of_the_leader() {
+fn every_event_is_notified_in_order_across_leader_kills() {
     beside(Duration::from_secs(180), || async {
         let mut cluster = cluster(Config { onem2m: true, ..Config::default() }).await;
         let receiver = Subscriber::start().await;
         let mut application = register(&cluster, "Cwatched", "watched").await;
         let subscription = json!({ "m2m:sub": { "enc": { "net": [3] }, "nu": [receiver.contact("/all")] } });
-        application.create("cse-in/watched/data", 23, &subscription).await.expect("an answer").expect(2001);
-        // Slower than the writer, so that events wait and one is on its way during each kill.
+        application.create("cse-in/watched/data", 23, &subscription).await.expect("a response").expect(2001);
+        // Slower than the writer, so that events queue up and one is in flight during each kill.
         receiver.answer_after(Duration::from_millis(40));
         let mut acknowledged = Vec::new();
         for round in 0..3 {
             for number in round * 20..(round + 1) * 20 {
                 let instance = json!({ "m2m:cin": { "con": number } });
                 let response =
-                    application.create("cse-in/watched/data", 4, &instance).await.expect("an answer");
+                    application.create("cse-in/watched/data", 4, &instance).await.expect("a response");
                 acknowledged.extend((response.code == 2001).then_some(number));
             }
             let leader = cluster.leader("/m2m/applications/Cwatched").await;
@@ -66,11 +66,11 @@ fn every_event_is_notified_in_order_across_kills_of_the_leader() {
     });
 }
 
-/// Registers until the cluster says whether it worked.
+/// Retries a registration until the outcome is definite.
 async fn register_patiently(edge: &str, id: &str, name: &str) -> Response {
     let mut application = Application::new(edge, id);
     loop {
-        let response = application.create("cse-in", 2, &ae(name)).await.expect("an answer");
+        let response = application.create("cse-in", 2, &ae(name)).await.expect("a response");
         if response.status < 500 && !response.text.contains("is held") {
             return response;
         }
@@ -79,22 +79,22 @@ async fn register_patiently(edge: &str, id: &str, name: &str) -> Response {
 }
 
 #[test]
-fn a_name_has_one_holder_and_none_is_claimed_for_ever() {
+fn a_name_has_one_holder_and_an_orphaned_reservation_expires() {
     waiting(Duration::from_secs(240), || async {
         let mut cluster = cluster(Config { onem2m: true, ..Config::default() }).await;
         let edges = cluster.edges();
-        // What a leader leaves behind that dies between the claim and the create.
+        // Simulate a leader that dies between the name reservation and the create.
         let holder = Path::parse("applications/Cnever").expect("a path");
         let claim = Operation::ClaimName { name: "orphan".to_owned(), holder, token: 7 };
         let config = banyan_client::Config { nodes: cluster.node_rpcs(), ..banyan_client::Config::default() };
         let client = banyan_client::Client::new(config).expect("sound settings");
         let deadline = tokio::time::Instant::now() + Duration::from_secs(20);
         let claimed =
-            client.operate(&claim::place("orphan").subtree(), &claim, deadline).await.expect("an answer");
+            client.operate(&claim::place("orphan").subtree(), &claim, deadline).await.expect("a response");
         assert_eq!(claimed.status, StatusCode::Ok);
         let claimed_at = Instant::now();
 
-        // Two applications want each name, through different edges, while nodes are killed.
+        // Two applications compete for each name, through different edges, while nodes are killed.
         let mut winners = Vec::new();
         for node in 0..cluster.len() {
             let names: Vec<String> = (0..12).map(|number| format!("name{node}-{number}")).collect();
@@ -110,13 +110,14 @@ fn a_name_has_one_holder_and_none_is_claimed_for_ever() {
                 let winner = match (is_registered(&a), is_registered(&b)) {
                     (true, false) if b.code == 4105 => ids[0].clone(),
                     (false, true) if a.code == 4105 => ids[1].clone(),
-                    // Probably the winner's retry met its own first attempt. One of the two must still hold the name.
+                    // The winner's retry probably conflicted with its own first attempt. One of the two must still hold
+                    // the name.
                     _ if codes == [4105, 4105] => {
                         let mut administrator = Application::new(&edges[0], "CAdmin");
                         let shown = administrator
                             .retrieve(&format!("cse-in/{name}"))
                             .await
-                            .expect("an answer")
+                            .expect("a response")
                             .expect(2000);
                         ids.into_iter()
                             .find(|id| shown["m2m:ae"]["aei"] == **id)
@@ -137,15 +138,15 @@ fn a_name_has_one_holder_and_none_is_claimed_for_ever() {
         let mut administrator = Application::new(&edges[0], "CAdmin");
         for (name, id) in &winners {
             let shown =
-                administrator.retrieve(&format!("cse-in/{name}")).await.expect("an answer").expect(2000);
+                administrator.retrieve(&format!("cse-in/{name}")).await.expect("a response").expect(2000);
             assert_eq!(shown["m2m:ae"]["aei"], **id);
-            administrator.send("DELETE", id, "", "").await.expect("an answer").expect(2002);
+            administrator.send("DELETE", id, "", "").await.expect("a response").expect(2002);
             register_patiently(&edges[1], &format!("Cnext{name}"), name).await.expect(2001);
             let shown =
-                administrator.retrieve(&format!("cse-in/{name}")).await.expect("an answer").expect(2000);
-            assert_eq!(shown["m2m:ae"]["aei"], format!("Cnext{name}"), "the edge had the old holder in mind");
+                administrator.retrieve(&format!("cse-in/{name}")).await.expect("a response").expect(2000);
+            assert_eq!(shown["m2m:ae"]["aei"], format!("Cnext{name}"), "the edge cached the old holder");
         }
         register_patiently(&edges[0], "Cheir", "orphan").await.expect(2001);
-        assert!(claimed_at.elapsed() > Duration::from_secs(25), "a claim holds for 30 s");
+        assert!(claimed_at.elapsed() > Duration::from_secs(25), "a name reservation lasts 30 s");
     });
 }

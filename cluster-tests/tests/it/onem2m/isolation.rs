@@ -1,4 +1,4 @@
-//! With credentials, an application can neither tell which resources the others have, nor take their names.
+//! With credentials, an application can neither detect other applications' resources nor take their names.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::support::{beside, cluster};
 
 const JSON: &str = "Content-Type: application/json";
 
-/// Requests as method, address, `ty` and body. `@` stands for the address of a resource of Calice.
+/// Requests as method, address, `ty` and body. `@` is a placeholder for the address of one of Calice's resources.
 const REQUESTS: [(&str, &str, &str, &str); 17] = [
     ("GET", "@", "", ""),
     ("GET", "@/la", "", ""),
@@ -48,7 +48,8 @@ fn client(edge: &str, id: &str) -> Application {
     )
 }
 
-/// Returns the code and the body of the response to each request about an address, and the result of a non-blocking one.
+/// Sends each of `REQUESTS` for an address. Returns the code and body of each response, and the result of a
+/// non-blocking request.
 async fn responses(client: &mut Application, address: &str) -> Vec<String> {
     let mut all = Vec::new();
     for (method, target, number, body) in REQUESTS {
@@ -117,7 +118,7 @@ fn a_resource_of_another_application_looks_like_a_missing_one() {
             bob.create("cse-in", 23, &named(name)).await.expect("a response").expect(4103);
         }
 
-        // Any permission on a resource reveals it, and so does a rule of a policy.
+        // Any permission on a resource reveals its existence, and so does a policy rule.
         bob.retrieve("_/acme.example/id-in/cse-in/Calice/shared").await.expect("a response").expect(2000);
         bob.send("DELETE", "Calice/shared", "", "").await.expect("a response").expect(4103);
         let group = json!({ "m2m:grp": { "mnm": 1, "mid": ["Calice/shared/la"], "acpi": ["Calice/open"] } });

@@ -16,12 +16,13 @@ const DELETE: u8 = 8;
 const NOTIFY: u8 = 16;
 const DISCOVER: u8 = 32;
 const SUBSCRIBE: u8 = CREATE | RETRIEVE;
-/// No `acop` has this bit: only the AE above the resource is permitted.
+/// No `acop` has this bit: only the parent AE is permitted.
 const OWNER: u8 = 64;
-/// The `acop` of the originators, each of which is named after it.
+/// The `acop` values under test. Each has an originator that is named after it.
 const GRANTS: [u8; 7] = [CREATE, RETRIEVE, UPDATE, DELETE, NOTIFY, DISCOVER, SUBSCRIBE];
 
-/// A type, the types on the way to it from CSEBase, and the types of its children with the bits that creating one needs.
+/// A resource type, the types of its ancestors below CSEBase, and its child types with the bits required to create
+/// each.
 type Case = (&'static str, &'static [&'static str], &'static [(&'static str, u8)]);
 
 const CASES: [Case; 9] = [
@@ -36,7 +37,8 @@ const CASES: [Case; 9] = [
     ("pch", &["ae"], &[]),
 ];
 
-/// Returns the number of a type, and a resource of it that the rules govern, where it can name a policy or is one.
+/// Returns the numeric resource type and a sample resource. The test's rules govern the resource if it can reference a
+/// policy or is one.
 fn resource(of: &str, name: &str, contact: &str) -> (u32, Json) {
     let rules = GRANTS.map(|grant| json!({ "acor": [format!("C{grant}")], "acop": grant }));
     let (number, mut attributes) = match of {

@@ -1,4 +1,4 @@
-//! In production the origin of a request agrees with what its connection has proved.
+//! In production, a request's origin must match the identity that its connection has authenticated.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use serde_json::json;
 use crate::support::{beside, cluster};
 
 #[test]
-fn an_origin_counts_only_with_its_proof() {
+fn an_origin_is_accepted_only_with_matching_credentials() {
     beside(Duration::from_secs(120), || async {
         let cluster = cluster(Config { onem2m: true, tokens: true, edges: 1, ..Config::default() }).await;
         let edge = &cluster.edges()[0];
@@ -31,12 +31,12 @@ fn an_origin_counts_only_with_its_proof() {
             ("Cother", &own, "a", 4106, None),
             ("CAdmin", &own, "a", 4106, None),
             ("Cown", &own, "a", 2001, Some("Cown")),
-            // Nobody gets a second application, as in ETSI M2M.
+            // As in ETSI M2M, one identity cannot register a second application.
             ("C", &own, "b", 4117, None),
             ("", &meter, "b", 2001, Some("Cetsi-meter")),
         ] {
             let content =
-                client(origin, token).create("cse-in", 2, &ae(name)).await.expect("an answer").expect(code);
+                client(origin, token).create("cse-in", 2, &ae(name)).await.expect("a response").expect(code);
             assert_eq!(content["m2m:ae"]["aei"].as_str(), id, "{origin}");
         }
         for (origin, token, code) in [
@@ -49,7 +49,7 @@ fn an_origin_counts_only_with_its_proof() {
             ("/id-in", "", 4106),
             ("admin:admin", "", 4106),
         ] {
-            let response = client(origin, token).retrieve("cse-in/a").await.expect("an answer");
+            let response = client(origin, token).retrieve("cse-in/a").await.expect("a response");
             assert_eq!(response.code, code, "{origin}: {}", response.text);
             assert!(!response.text.contains("--open"), "{}", response.text);
         }
@@ -57,7 +57,7 @@ fn an_origin_counts_only_with_its_proof() {
 }
 
 #[test]
-fn an_open_poll_ends_when_its_token_is_revoked() {
+fn an_open_poll_fails_when_its_token_is_revoked() {
     beside(Duration::from_secs(120), || async {
         let cluster = cluster(Config { onem2m: true, tokens: true, edges: 1, ..Config::default() }).await;
         let output = cluster
@@ -82,21 +82,21 @@ fn an_open_poll_ends_when_its_token_is_revoked() {
     });
 }
 
-/// Starts a further edge in this process, and returns its address.
+/// Starts an additional edge in this process, and returns its address.
 pub(super) async fn edge_with(cluster: &Cluster, settings: &str) -> String {
     let text =
         format!("listen = '127.0.0.1:0'\nnodes = {:?}\nplaintext = true\n{settings}", cluster.node_rpcs());
     let edge = banyan_edge::Edge::bind(toml::from_str(&text).expect("settings")).await.expect("a free port");
     let address = edge.addresses().http.expect("a listener").to_string();
     tokio::spawn(edge.serve(std::future::pending()));
-    while Application::new(&address, "").retrieve("-").await.expect("an answer").code != 2000 {
+    while Application::new(&address, "").retrieve("-").await.expect("a response").code != 2000 {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     address
 }
 
 #[test]
-fn old_clients_send_a_password_as_origin_or_need_a_server_without_rights() {
+fn legacy_clients_send_a_password_as_origin_or_need_a_server_without_access_control() {
     beside(Duration::from_secs(120), || async {
         let cluster = cluster(Config { edges: 1, ..Config::default() }).await;
         let names = "[onem2m]\nenabled = true\nname = 'in-name'\nid = '/in-cse'\n";
@@ -109,7 +109,7 @@ fn old_clients_send_a_password_as_origin_or_need_a_server_without_rights() {
             |edge: &str, origin: &str| Application::with_headers(edge, format!("X-M2M-Origin: {origin}\r\n"));
         let ae = json!({ "m2m:ae": { "rn": "lab", "api": "x", "rr": false } });
         let registered =
-            old(&strict, "lab:a/secret").create("~/in-cse", 2, &ae).await.expect("an answer").expect(2001);
+            old(&strict, "lab:a/secret").create("~/in-cse", 2, &ae).await.expect("a response").expect(2001);
         assert_eq!(registered["m2m:ae"]["aei"], "Clab");
         for (edge, origin, code) in [
             (&strict, "lab:a/secret", 2000),
@@ -117,7 +117,7 @@ fn old_clients_send_a_password_as_origin_or_need_a_server_without_rights() {
             (&strict, "SOrigin", 4106),
             (&lenient, "SOrigin", 2000),
         ] {
-            let response = old(edge, origin).retrieve("~/in-cse/in-name/lab").await.expect("an answer");
+            let response = old(edge, origin).retrieve("~/in-cse/in-name/lab").await.expect("a response");
             assert_eq!(response.code, code, "{origin}: {}", response.text);
         }
     });

@@ -1,4 +1,4 @@
-//! Plays a transcript. Each line is a step, and the edges take turns:
+//! Runs a transcript. Each line is a step, and the steps alternate between the edges:
 //!
 //! ```text
 //! [soon] WHO METHOD[;ty] /PATH [Header:value ...] [BODY] => CODE [header:pattern ...] [JSON | text, !text, ...]
@@ -6,12 +6,13 @@
 //! quiet /PATH
 //! ```
 //!
-//! `WHO` is an origin of release 3, `old:` and an origin without a release and a request id, `etsi:` and a `From`, or `-` for no
-//! header at all; for the last two `CODE` is the status of HTTP. `soon` repeats a step until it passes. `notified` takes the next
-//! request that came to `$URL/PATH`; `quiet` demands that no other is there.
+//! `WHO` is a release 3 origin, `old:` and an origin that sends no release and no request id, `etsi:` and a `From`
+//! value, or `-` for no header at all. For the last two, `CODE` is the HTTP status. `soon` retries a step until it
+//! passes. `notified` consumes the next request to `$URL/PATH`, and `quiet` asserts that there is no further one.
 //!
-//! An answer has to contain the JSON: `null` is a member that is missing, `*` in a text stands for any characters, and `"?NAME"`
-//! keeps a text as `$NAME`. Else it has to contain each text, and none with `!` before it.
+//! The response must contain the JSON: `null` matches a missing member, `*` in a string matches any characters, and
+//! `"?NAME"` captures a string as `$NAME`. Without JSON, the response must contain each listed text, and none that is
+//! prefixed with `!`.
 
 use std::collections::HashMap;
 use std::fmt::Write;
@@ -25,12 +26,12 @@ use serde_json::Value as Json;
 use tokio::time::sleep;
 
 const PATIENCE: Duration = Duration::from_secs(20);
-/// Time in which a notification that should not come would have come.
+/// How long to wait before concluding that no notification will arrive.
 const QUIET: Duration = Duration::from_millis(500);
 
 struct Player {
     receiver: Subscriber,
-    /// Number of notifications taken, by path.
+    /// Number of consumed notifications, by path.
     taken: HashMap<String, usize>,
     variables: Vec<(String, String)>,
 }
@@ -94,7 +95,7 @@ impl Player {
         let mut headers = words.fold(String::new(), |lines, header| lines + header + "\r\n");
         if !headers.contains("Content-Type") && (!body.is_empty() || !number.is_empty()) {
             let format = if body.starts_with('<') { "xml" } else { "json" };
-            write!(headers, "Content-Type: application/{format}{number}\r\n").expect("a text takes it");
+            write!(headers, "Content-Type: application/{format}{number}\r\n").expect("writing to a String cannot fail");
         }
         let (mut client, is_http) = match who.split_once(':') {
             Some(("old", origin)) => {

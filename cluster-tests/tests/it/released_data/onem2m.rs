@@ -1,4 +1,4 @@
-//! The data of a release, read by oneM2M: each resource has its id, and the ids that it names lead somewhere.
+//! Reads a release's data over oneM2M: each resource has its id, and the ids that it references resolve.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,16 +13,16 @@ use serde_json::Value as Json;
 
 use super::EDGE;
 
-/// Types that oneM2M does not have. Parameters are part of their management object there.
+/// Types that oneM2M does not have. In oneM2M, parameters are part of their management object.
 const ONLY_ETSI: [&str; 3] = ["m2mPoc", "communicationChannel", "parameters"];
 
 pub(super) async fn check(text: &str) {
     let mut administrator = Application::new(EDGE, "CAdmin");
-    // The cluster begins to use the feature a moment after its start.
-    while administrator.retrieve("cse-in?fu=1").await.expect("an answer").status == 503 {
+    // The cluster enables the feature shortly after startup.
+    while administrator.retrieve("cse-in?fu=1").await.expect("a response").status == 503 {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    let mut read = async |address: &str| administrator.retrieve(address).await.expect("an answer");
+    let mut read = async |address: &str| administrator.retrieve(address).await.expect("a response");
     let mut types = BTreeSet::new();
     for line in text.lines() {
         let (address, document) = line.split_once(' ').expect("a path and a document");
@@ -67,7 +67,7 @@ pub(super) async fn check(text: &str) {
     assert_eq!(nested, ids);
 }
 
-/// Collects the ids of all resources below one.
+/// Collects the ids of all descendants of a resource.
 fn collect_ids(shown: &Json, ids: &mut BTreeSet<String>) {
     let members = shown.as_object().into_iter().flatten().filter(|(name, _)| name.starts_with("m2m:"));
     for child in members.flat_map(|(_, children)| children.as_array().into_iter().flatten()) {

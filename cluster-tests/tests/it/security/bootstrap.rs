@@ -16,14 +16,14 @@ async fn with_devices(factory: &Factory) -> Cluster {
     cluster(Config { keys: true, devices: Some(factory.folder()), ..Config::default() }).await
 }
 
-/// Starts `openssl s_client` with a certificate of the factory.
+/// Starts `openssl s_client` with a certificate from the factory.
 fn device(factory: &Factory, address: &str, name: &str, version: &str) -> Peer {
     let shows = openssl_options(factory, name);
     let more: Vec<&str> = shows.iter().map(String::as_str).chain([version]).collect();
     Peer::s_client(address, BOOTSTRAP_LABEL, &more)
 }
 
-/// Returns the nodes with keys, as shown to an operator.
+/// Returns the M2M nodes that have keys, as listed for an operator.
 async fn listed(cluster: &Cluster) -> Vec<ListedNode> {
     match cluster.keys(keys_question::Kind::List(ListKeys::default())).await {
         Some(keys_answer::Kind::Listed(listed)) => listed.nodes,
@@ -32,7 +32,7 @@ async fn listed(cluster: &Cluster) -> Vec<ListedNode> {
 }
 
 #[test]
-fn what_openssl_exports_at_a_bootstrap_makes_its_service_connection() {
+fn the_key_that_openssl_exports_at_bootstrap_opens_a_service_connection() {
     if !peer::are_here() {
         return;
     }
@@ -53,7 +53,7 @@ fn what_openssl_exports_at_a_bootstrap_makes_its_service_connection() {
             assert_eq!(of("securityM2MNodeId"), Some(peer::hex(&id)), "{answer}");
             assert_eq!(of("securityKmrIndex"), Some((index + 1).to_string()), "{answer}");
             let output = peer.output();
-            // Without it, an exporter of TLS 1.2 proves nothing (RFC 7627).
+            // Without the extended master secret, a TLS 1.2 exporter is not bound to the session (RFC 7627).
             assert!(version != "-tls1_2" || output.contains("Extended master secret: yes"), "{output}");
 
             let kmr = kmr(&id, index as u32 + 1, peer.exported());
@@ -68,7 +68,7 @@ fn what_openssl_exports_at_a_bootstrap_makes_its_service_connection() {
 }
 
 #[test]
-fn a_refused_bootstrap_leaves_no_key_on_either_side() {
+fn a_rejected_bootstrap_leaves_no_key_on_either_side() {
     if !peer::are_here() {
         return;
     }
@@ -83,12 +83,12 @@ fn a_refused_bootstrap_leaves_no_key_on_either_side() {
         for (edge, version) in [(0, "-tls1_2"), (1, "-tls1_2"), (0, "-tls1_3"), (1, "-tls1_3")] {
             let mid = cluster.mid(edge);
             let refused = device(&factory, &mid.bootstrap, "revoked", version).ask(BOOTSTRAP, "");
-            let output = refused.expect_err("a revoked certificate came in");
+            let output = refused.expect_err("a revoked certificate was accepted");
             assert_eq!(peer::alert(&output), Some(CERTIFICATE_REVOKED), "{version}\n{output}");
-            // In TLS 1.3 the client completes its handshake before its certificate is checked; in TLS 1.2 it exports a
-            // key nevertheless.
+            // In TLS 1.3, the client completes its handshake before its certificate is checked. In TLS 1.2, it also
+            // exports a key despite the failure.
             let exported = exported(&output).unwrap_or_else(|| panic!("no keying material in\n{output}"));
-            let key = exported.try_into().expect("32 octets");
+            let key = exported.try_into().expect("32 bytes");
             for identity in [kmr(&revoked, 1, key).identity, peer::hex(&revoked)] {
                 for by in ["-tls1_2", "-tls1_3"] {
                     let psk = Psk { identity: identity.clone(), key };
@@ -99,9 +99,9 @@ fn a_refused_bootstrap_leaves_no_key_on_either_side() {
         }
         let (status, answer) = device(&factory, &cluster.mid(0).bootstrap, "good", "-tls1_3")
             .ask(BOOTSTRAP, "")
-            .expect("an answer");
+            .expect("a response");
         assert_eq!(status, 200, "{answer}");
         let nodes: Vec<_> = listed(&cluster).await.into_iter().map(|node| node.node).collect();
-        assert_eq!(nodes, [good.to_vec()], "only who was let in has a key");
+        assert_eq!(nodes, [good.to_vec()], "only the accepted device has a key");
     });
 }

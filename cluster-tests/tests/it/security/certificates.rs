@@ -1,4 +1,4 @@
-//! Certificates that do not belong to a device, at every listener that requires one: the alert for each.
+//! Every listener that requires a device certificate rejects other certificates with the expected alert.
 
 use banyan_testkit::certificates::{Factory, alt_names};
 use cluster_tests::certificates::openssl_options;
@@ -19,7 +19,7 @@ const DECRYPT_ERROR: u8 = 51;
 pub(super) const CERTIFICATE_REQUIRED: u8 = 116;
 
 #[test]
-fn a_certificate_of_another_kind_gets_no_session() {
+fn an_invalid_device_certificate_gets_no_session() {
     if !peer::are_here() {
         return;
     }
@@ -35,7 +35,7 @@ fn a_certificate_of_another_kind_gets_no_session() {
         impostors.issue_device("device", 4, &id);
         factory.issue("expired", 5, |wanted| wanted.not_after = date_time_ymd(2020, 1, 1));
         factory.issue("to come", 6, |wanted| wanted.not_before = date_time_ymd(2090, 1, 1));
-        // Certificates with the names of cluster roles, or only for servers, in case the factory ever signs such ones.
+        // Certificates with cluster role names, or for servers only, in case the device CA ever signs one.
         factory.issue("role", 7, |wanted| {
             wanted.subject_alt_names = alt_names(&[banyan_client::NODE_NAME, banyan_client::EDGE_NAME]);
         });
@@ -55,7 +55,8 @@ fn a_certificate_of_another_kind_gets_no_session() {
             ("expired", openssl_options(&factory, "expired").to_vec(), Some(CERTIFICATE_EXPIRED)),
             ("not valid yet", openssl_options(&factory, "to come").to_vec(), Some(CERTIFICATE_EXPIRED)),
             ("for servers only", openssl_options(&factory, "server").to_vec(), Some(UNSUPPORTED_CERTIFICATE)),
-            // These two are valid but belong to no node: the connection is closed, because TLS has no alert for that.
+            // These two are valid but belong to no M2M node. TLS has no alert for that, so the edge closes the
+            // connection.
             ("a role of the cluster", openssl_options(&factory, "role").to_vec(), None),
             ("an edge's own", openssl_options(&factory, "edge").to_vec(), None),
         ];
@@ -79,7 +80,7 @@ fn a_certificate_of_another_kind_gets_no_session() {
             let shows = openssl_options(&factory, "device");
             let more: Vec<&str> = shows.iter().map(String::as_str).collect();
             let (status, answer) =
-                Peer::s_client(address, CONNECTION_LABEL, &more).ask(head, "").expect("an answer");
+                Peer::s_client(address, CONNECTION_LABEL, &more).ask(head, "").expect("a response");
             assert_eq!(status, 200, "{listener}: {answer}");
         }
     });

@@ -16,10 +16,10 @@ use super::{LIMIT, handshake};
 use crate::support::{beside, cluster};
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(20);
-/// Longer than an edge caches that an identity is unknown.
+/// Longer than an edge caches an unknown identity.
 const KNOWN_WITHIN: Duration = Duration::from_secs(15);
 
-/// Posts `body` as a client with a certificate of the factory `of`; returns the status and the response.
+/// Posts `body` with a client certificate from the factory `of`. Returns the status and the response.
 async fn post(address: &str, of: &Factory, trusts: &Factory, body: &str) -> std::io::Result<(u16, String)> {
     let client = tls_client(of, "naf", trusts);
     let asking = async {
@@ -45,7 +45,7 @@ fn body(node: &Node, psk: &Psk, index: u32) -> String {
     .to_string()
 }
 
-/// Connects as soon as no edge has cached the identity as unknown.
+/// Retries a handshake until the edge no longer caches the identity as unknown.
 async fn comes_in(cluster: &Cluster, edge: usize, psk: &Psk) {
     let connector = PskConnector::new(&ConnectorConfig::default()).expect("OpenSSL can be set up");
     let address = cluster.mid(edge).psk.clone();
@@ -55,7 +55,7 @@ async fn comes_in(cluster: &Cluster, edge: usize, psk: &Psk) {
         }
     };
     let came = tokio::time::timeout(KNOWN_WITHIN, coming).await;
-    came.unwrap_or_else(|_| panic!("{} does not come in at edge {edge}", psk.identity));
+    came.unwrap_or_else(|_| panic!("{} is not accepted at edge {edge}", psk.identity));
 }
 
 #[test]
@@ -76,9 +76,9 @@ fn a_key_that_is_handed_over_opens_a_channel_under_its_b_tid() {
 
         let connector = PskConnector::new(&ConnectorConfig::default()).expect("OpenSSL can be set up");
         let early = handshake(&connector, &cluster.mid(0).psk, &first).await;
-        assert!(early.is_err(), "nobody knows it yet");
+        assert!(early.is_err(), "the key is not known yet");
 
-        // A request of a client with a certificate of another CA is not even read.
+        // The request of a client with a certificate from another CA is not even read.
         let other = post(cluster.handover(leader), &stranger, &factory, &body(&node, &first, 1)).await;
         assert!(other.is_err(), "{other:?}");
 
@@ -94,7 +94,7 @@ fn a_key_that_is_handed_over_opens_a_channel_under_its_b_tid() {
             assert!(answer.contains(&format!("\"attribute\":\"{attribute}\"")), "{answer}");
         }
 
-        // Through a node that does not lead, and again through the leader.
+        // Send the key to a follower, then again to the leader.
         for at in [follower, leader] {
             let answered = post(cluster.handover(at), &factory, &factory, &body(&node, &first, 1)).await;
             let (status, answer) = answered.expect("its certificate is good");
@@ -108,7 +108,7 @@ fn a_key_that_is_handed_over_opens_a_channel_under_its_b_tid() {
             post(cluster.handover(leader), &factory, &factory, &duplicate).await.expect("good");
         assert_eq!(status, 409, "another key has this index: {answer}");
 
-        // The next run of GBA: another key with another B-TID.
+        // The next GBA run produces a new key with a new B-TID.
         let next = body(&node, &second, 2);
         let (status, answer) =
             post(cluster.handover(follower), &factory, &factory, &next).await.expect("good");
@@ -131,7 +131,7 @@ fn a_key_that_is_handed_over_opens_a_channel_under_its_b_tid() {
         }
         let logs: String = (0..cluster.len()).map(|node| cluster.node_log(node)).collect();
         for key in [&first.key, &second.key] {
-            assert!(!logs.contains(&hex(key)) && !lines.contains(&hex(key)), "a key was told");
+            assert!(!logs.contains(&hex(key)) && !lines.contains(&hex(key)), "a key was logged");
         }
         assert!(logs.contains("a root key was handed over"), "{logs}");
     });

@@ -1,6 +1,6 @@
-//! The protocol versions and cipher suites of every TLS listener, determined by third-party programs: `sslscan`, and
-//! `openssl s_client` suite by suite where sslscan fails, because it supports neither pre-shared keys nor extended
-//! master secret. docs/security.md has the table.
+//! The protocol versions and cipher suites of every TLS listener, as determined by third-party tools. `sslscan`
+//! supports neither pre-shared keys nor the extended master secret, so `openssl s_client` tries each suite where those
+//! are required. docs/security.md has the table.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -21,7 +21,7 @@ use super::peer::{self, Peer};
 use super::provisioned::{CONNECTION_LABEL, Node, import};
 use crate::support::{beside, cluster};
 
-/// For listeners with certificates (this test uses ECDSA certificates).
+/// The suites of listeners with certificates (this test uses ECDSA certificates).
 const BY_CERTIFICATE: [(&str, &str); 6] = [
     ("TLSv1.3", "TLS_AES_256_GCM_SHA384"),
     ("TLSv1.3", "TLS_AES_128_GCM_SHA256"),
@@ -34,7 +34,7 @@ const BY_CERTIFICATE: [(&str, &str); 6] = [
 type OfferedSuites = BTreeSet<(String, String)>;
 
 #[test]
-fn listeners_offer_what_is_listed_and_nothing_else() {
+fn listeners_offer_only_the_documented_suites() {
     if !peer::are_here() || !has_program("sslscan", "sslscan") {
         return;
     }
@@ -85,9 +85,9 @@ fn nodes_offer_mutual_tls_and_nothing_else() {
             &owned(BY_CERTIFICATE),
         );
         for version in ["-tls1_2", "-tls1_3"] {
-            // In TLS 1.3 the refusal follows the client's handshake, so the client has to send a request.
+            // In TLS 1.3, the rejection follows the client's handshake, so the client has to send a request.
             let result = Peer::s_client(address, CONNECTION_LABEL, &[version]).ask("GET / HTTP/1.1", "");
-            let output = result.expect_err("it came in without a certificate");
+            let output = result.expect_err("a client was accepted without a certificate");
             assert_eq!(peer::alert(&output), Some(CERTIFICATE_REQUIRED), "{version}\n{output}");
         }
         let mut socket = TcpStream::connect(address).await.expect("it listens");
@@ -107,14 +107,14 @@ fn expect_suites(what: &str, offered: &OfferedSuites, listed: &OfferedSuites) {
         println!("{what:<14} {version} {suite}");
     }
     let more: Vec<_> = offered.difference(listed).collect();
-    assert!(more.is_empty(), "{what} offers {more:?} besides");
-    // A scan without results has failed.
+    assert!(more.is_empty(), "{what} also offers {more:?}");
+    // An empty result means that the scan failed.
     for version in ["TLSv1.2", "TLSv1.3"] {
         assert!(offered.iter().any(|(found, _)| found == version), "{what}: nothing of {version}");
     }
 }
 
-/// Returns the suites that sslscan finds; it must find neither compression nor renegotiation.
+/// Returns the suites that sslscan finds; it must find neither compression nor insecure renegotiation.
 fn scanned(address: &str, factory: &Factory, name: &str) -> OfferedSuites {
     let [certificate, key] = factory.pair(name).map(|file| file.display().to_string());
     let output = Command::new("sslscan")
@@ -147,7 +147,7 @@ fn scanned(address: &str, factory: &Factory, name: &str) -> OfferedSuites {
         .collect()
 }
 
-/// Returns the suites with which `openssl s_client` connects, one at a time, with the right key or certificate.
+/// Returns the suites with which `openssl s_client` connects, trying one at a time with a valid key or certificate.
 fn tried(address: &str, with: &[&str]) -> OfferedSuites {
     let comes_in = |more: &[&str]| {
         // "New, TLSv1.2, Cipher is ...", or "New, (NONE), Cipher is (NONE)".

@@ -1,4 +1,4 @@
-//! The leader of the keys' group dies during 1,000 handshakes (docs/standard/security.md 8, test 7).
+//! The key group's leader dies during 1,000 handshakes (docs/standard/security.md 8, test 7).
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -16,15 +16,15 @@ const HANDSHAKES: usize = 1_000;
 const AT_ONCE: usize = 40;
 /// Number of completed handshakes before the kill.
 const KILL_AFTER: usize = 200;
-/// Time limit for a successful handshake with the right key, including an election and cached failures, on a busy
-/// machine.
+/// Timeout for a successful handshake with the correct key on a busy machine, including an election and cached
+/// failures.
 const RETRY_WITHIN: Duration = Duration::from_secs(40);
 
 #[test]
-fn the_leader_of_the_keys_dies_during_a_thousand_handshakes() {
+fn the_key_group_leader_dies_during_a_thousand_handshakes() {
     alone(LIMIT, || async {
         let mut cluster = keeping_keys().await;
-        // A separate node for each handshake, because an edge caches keys.
+        // Use a separate M2M node for each handshake, because an edge caches keys.
         let nodes: Vec<Node> = (0..HANDSHAKES).map(|number| Node::new(&format!("gw-{number}"))).collect();
         for some in nodes.chunks(20) {
             import(&cluster, some).await;
@@ -87,14 +87,14 @@ fn the_leader_of_the_keys_dies_during_a_thousand_handshakes() {
             waited.iter().max().copied().unwrap_or_default()
         );
         assert_ne!(cluster.leader_of_keys().await, leader, "the killed node leads");
-        // The new leader refuses wrong keys, too.
+        // The new leader also rejects wrong keys.
         for (_, (connector, edge, psk)) in of_wrong.iter().take(20) {
-            assert!(handshake(connector, edge, psk).await.is_err(), "{} came in", psk.identity);
+            assert!(handshake(connector, edge, psk).await.is_err(), "{} was accepted", psk.identity);
         }
     });
 }
 
-/// Repeats a handshake until it succeeds; returns the duration.
+/// Retries a handshake until it succeeds, and returns the elapsed time.
 async fn again((connector, edge, psk): (Arc<PskConnector>, String, Psk)) -> Duration {
     let began = Instant::now();
     loop {

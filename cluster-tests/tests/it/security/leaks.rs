@@ -1,4 +1,4 @@
-//! A known key appears in no file in which it does not belong (docs/standard/security.md 8, test 9).
+//! A known key does not leak into any file (docs/standard/security.md 8, test 9).
 
 use std::fs;
 use std::io::ErrorKind;
@@ -17,11 +17,11 @@ use super::peer::{self, Peer, hex};
 use super::provisioned::{self, BOOTSTRAP, BOOTSTRAP_LABEL, Node, Psk, connect, import, kmr};
 use crate::support::{beside, cluster};
 
-/// Maximum logging of our own programs, and of TLS libraries.
+/// The most verbose logging for Banyan's crates and the TLS libraries.
 const LOG: &str =
     "info,banyan=trace,banyan_edge=trace,banyan_binding=trace,banyan_client=trace,rustls=trace,hyper=debug";
 
-/// A key in every form in which it might be written.
+/// A key in every encoding in which it might be written.
 struct Secret {
     what: &'static str,
     forms: Vec<Vec<u8>>,
@@ -36,7 +36,7 @@ impl Secret {
             lower.to_uppercase(),
             colons.join(":"),
             STANDARD.encode(octets),
-            // The last digit depends on the following octets, too.
+            // The last Base64 digit also depends on the bytes that follow the key.
             STANDARD_NO_PAD.encode(&octets[..30]),
             URL_SAFE_NO_PAD.encode(&octets[..30]),
             debug.trim_matches(['[', ']']).to_owned(),
@@ -52,7 +52,7 @@ impl Secret {
     }
 }
 
-/// Returns every file below a folder.
+/// Appends every file below a directory to `into`.
 fn files(folder: &Path, into: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(folder).expect("a folder that can be read") {
         let path = entry.expect("an entry that can be read").path();
@@ -60,8 +60,8 @@ fn files(folder: &Path, into: &mut Vec<PathBuf>) {
     }
 }
 
-/// Searches all files of the cluster for the secrets: logs, data, audit logs. The node's id may appear: both of its
-/// forms must be found, which shows that the search works.
+/// Searches all of the cluster's files for the secrets: logs, data and audit logs. The M2M node's id is not secret.
+/// Both of its encodings must be found, which shows that the search works.
 fn look_in_files(cluster: &Cluster, secrets: &[Secret], node: &[u8; 16]) {
     let mut all = Vec::new();
     files(cluster.folder(), &mut all);
@@ -71,7 +71,7 @@ fn look_in_files(cluster: &Cluster, secrets: &[Secret], node: &[u8; 16]) {
     for file in &all {
         let content = match fs::read(file) {
             Ok(content) => content,
-            // The file was merged away in the meantime.
+            // Compaction removed the file in the meantime.
             Err(gone) if gone.kind() == ErrorKind::NotFound => continue,
             Err(failure) => panic!("{}: {failure}", file.display()),
         };
@@ -80,31 +80,31 @@ fn look_in_files(cluster: &Cluster, secrets: &[Secret], node: &[u8; 16]) {
             *count += usize::from(memmem::find(&content, witness).is_some());
         }
         for secret in secrets {
-            assert!(!secret.is_in(&content), "{} stands in {}", secret.what, file.display());
+            assert!(!secret.is_in(&content), "{} appears in {}", secret.what, file.display());
         }
     }
     println!(
-        "{} keys stand in none of {} files of {} KiB; the node's id stands in {counts:?}",
+        "{} keys appear in none of {} files of {} KiB; the node's id appears in {counts:?}",
         secrets.len(),
         all.len(),
         octets >> 10
     );
-    assert!(counts.iter().all(|count| *count > 0), "what may be written was not found");
+    assert!(counts.iter().all(|count| *count > 0), "the search did not find the node's id");
 }
 
 async fn look_in_metrics(cluster: &Cluster, secrets: &[Secret]) {
     for admin in cluster.node_admins().into_iter().chain(cluster.edge_admins()) {
         let mut device = Device::new([&admin], "");
-        let reply = device.request("GET", "/metrics", &[], b"").await.expect("an answer");
+        let reply = device.request("GET", "/metrics", &[], b"").await.expect("a response");
         assert!(reply.status == 200 && reply.text().contains("banyan_"), "{}", reply.text());
         for secret in secrets {
-            assert!(!secret.is_in(&reply.body), "{} stands in the metrics of {admin}", secret.what);
+            assert!(!secret.is_in(&reply.body), "{} appears in the metrics of {admin}", secret.what);
         }
     }
 }
 
 #[test]
-fn a_key_stands_in_no_log_no_metric_and_no_file() {
+fn a_key_appears_in_no_log_metric_or_file() {
     if !peer::are_here() {
         return;
     }
@@ -123,7 +123,7 @@ fn a_key_stands_in_no_log_no_metric_and_no_file() {
         let shows = openssl_options(&factory, "device");
         let more: Vec<&str> = shows.iter().map(String::as_str).collect();
         let mut device = Peer::s_client(&one.bootstrap, BOOTSTRAP_LABEL, &more);
-        assert_eq!(device.ask(BOOTSTRAP, "").expect("an answer").0, 200);
+        assert_eq!(device.ask(BOOTSTRAP, "").expect("a response").0, 200);
         let bootstrapped = kmr(&node_id, 1, device.exported());
         let mut secrets =
             vec![Secret::new("Kmr", &node.kmr.key), Secret::new("the bootstrapped Kmr", &bootstrapped.key)];
@@ -143,7 +143,7 @@ fn a_key_stands_in_no_log_no_metric_and_no_file() {
         provisioned::revoke(&cluster, &node).await;
         assert!(node.kmr.s_client(&other.psk, &[]).ask(provisioned::CONNECT, "").is_err());
         look_in_metrics(&cluster, &secrets).await;
-        // After an orderly stop, all pending data has been written.
+        // After a graceful shutdown, all pending data has been written.
         for index in 0..cluster.len() {
             cluster.stop_node(index, std::time::Duration::from_secs(30));
         }

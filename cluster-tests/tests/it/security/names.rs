@@ -12,14 +12,14 @@ use crate::support::{beside, cluster, expect};
 
 const FLAGS: [&str; 5] = ["READ", "WRITE", "CREATE", "DELETE", "DISCOVER"];
 
-/// A client that proves who it is, or does not.
+/// A client, with or without credentials.
 struct Client {
-    /// Where it comes in.
+    /// Address of the listener that the client connects to.
     at: String,
-    /// Stands before paths: how this client names the SCL.
+    /// Path prefix with which the client addresses the SCL.
     scl: &'static str,
     token: Option<String>,
-    /// How it calls itself where a request says nothing else.
+    /// Default `From` value for requests that do not specify one.
     name: &'static str,
 }
 
@@ -31,15 +31,16 @@ impl Client {
         let mut device = Device::new([self.at.as_str()], from.unwrap_or(self.name));
         let uri = format!("{}{path}", self.scl);
         let reply = device.request(method, &uri, &headers, xml.as_bytes()).await;
-        reply.unwrap_or_else(|failure| panic!("{method} {path}: no answer: {failure}"))
+        reply.unwrap_or_else(|failure| panic!("{method} {path}: no response: {failure}"))
     }
 }
 
-/// A name, the request that says it (method, path, `From`, body), and the status that each client gets, in this order.
+/// An identity claim, the request that makes it (method, path, `From`, body), and the expected status for each client,
+/// in order.
 type Row<'a> = (&'a str, &'a str, &'a str, Option<&'a str>, &'a str, [(&'a Client, u16); 4]);
 
 #[test]
-fn a_name_counts_for_the_entity_that_proved_it() {
+fn an_identity_claim_is_accepted_only_from_its_authenticated_owner() {
     beside(Duration::from_secs(120), || async {
         let config = Config {
             tokens: true,
@@ -63,7 +64,7 @@ fn a_name_counts_for_the_entity_that_proved_it() {
             Client { at: cluster.mid(0).psk.clone(), scl: "http://nscl", token: None, name: "/m2m/scls/gwy" };
         let nobody = Client { at: edge.clone(), scl: "", token: None, name: "/m2m/applications/meter" };
 
-        // The last one is the entity itself, so that the name is free for all before it.
+        // The owner comes last, so that the name is still free for the other clients.
         let (applications, scls, own) = ("/m2m/applications", "/m2m/scls", "/m2m/applications/meter");
         let as_meter = body::application("meter", None);
         let victim = body::scl("victim", "http://victim.example.com/m2m");
@@ -109,7 +110,7 @@ fn a_name_counts_for_the_entity_that_proved_it() {
             }
         }
 
-        // `applicationIDs`: an application of that name at the gateway is another one.
+        // `applicationIDs`: an application with the same name at the gateway is a different entity.
         expect(
             "display",
             201,
@@ -134,7 +135,8 @@ fn a_name_counts_for_the_entity_that_proved_it() {
             assert_eq!(client.ask("GET", &data, from, "").await.status, expected, "{from:?}");
         }
 
-        // `contact` in a container of others: the notify is refused like its subscriber, and the subscription ends.
+        // `contact` in another application's container: the notification is rejected as the subscriber would be, and
+        // the subscription terminates.
         let theirs = "/m2m/applications/stranger";
         expect(
             "stranger",
@@ -164,7 +166,7 @@ fn a_name_counts_for_the_entity_that_proved_it() {
             instances.text()
         );
 
-        // `contact` at the edge's own port for operators.
+        // `contact` at the edge's own admin port.
         let operators =
             body::subscription("operators", &format!("http://{}/livez", cluster.edge_admins()[0]));
         expect("its own admin port", 400, Ok(stranger.ask("POST", &subscriptions, None, &operators).await));

@@ -1,4 +1,4 @@
-//! Third-party TLS clients: `openssl s_client` and `gnutls-cli` as child processes, with HTTP written to their input.
+//! Third-party TLS clients: `openssl s_client` and `gnutls-cli` as child processes, with HTTP written to their stdin.
 
 use std::io::{Read, Write};
 use std::process::{Child, ChildStdin, Command, Stdio};
@@ -10,15 +10,15 @@ use cluster_tests::process::POLL;
 use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use parking_lot::Mutex;
 
-/// Time limit for a handshake or a response on a busy machine.
+/// Timeout for a handshake or a response on a busy machine.
 const WITHIN: Duration = Duration::from_secs(15);
 
-/// Returns true if both programs are installed; reports a skip if not.
+/// Returns true if both clients are installed; reports a skip if not.
 pub(super) fn are_here() -> bool {
     has_program("openssl", "openssl") && has_program("gnutls-cli", "gnutls-bin")
 }
 
-/// A running client. Dropping it kills it.
+/// A running client, which is killed on drop.
 pub(super) struct Peer {
     child: Child,
     input: Option<ChildStdin>,
@@ -26,7 +26,7 @@ pub(super) struct Peer {
 }
 
 impl Peer {
-    /// Starts a client, which connects at once.
+    /// Starts a client, which connects immediately.
     pub(super) fn start(program: &str, arguments: &[String]) -> Peer {
         let mut command = Command::new(program);
         command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -46,7 +46,7 @@ impl Peer {
         Peer::start("openssl", &all.collect::<Vec<_>>())
     }
 
-    /// Returns everything that it has written so far, on both outputs.
+    /// Returns the client's stdout and stderr so far.
     pub(super) fn output(&self) -> String {
         String::from_utf8_lossy(&self.output.lock()).into_owned()
     }
@@ -57,7 +57,7 @@ impl Peer {
         let head = head.replace('\n', "\r\n");
         let request = format!("{head}\r\nHost: nscl\r\nContent-Length: {}\r\n\r\n{body}", body.len());
         let input = self.input.as_mut().expect("open until it is finished");
-        // A refused client has ended; its output contains the reason.
+        // A rejected client has exited, and its output contains the reason.
         if input.write_all(request.as_bytes()).and_then(|()| input.flush()).is_err() {
             self.wait_end(WITHIN);
             return Err(self.output());
@@ -76,7 +76,7 @@ impl Peer {
         }
     }
 
-    /// Waits until the client has ended because the server closed the connection; returns the duration.
+    /// Waits until the client exits because the server closed the connection. Returns the elapsed time.
     pub(super) fn wait_end(&mut self, within: Duration) -> Option<Duration> {
         let start = Instant::now();
         while start.elapsed() < within {
@@ -92,14 +92,14 @@ impl Peer {
         self.child.try_wait().expect("a child can be waited for").is_some()
     }
 
-    /// Ends the connection and returns the complete output.
+    /// Closes the connection and returns the complete output.
     pub(super) fn end(&mut self) -> String {
         if self.wait_end(Duration::from_millis(200)).is_none() {
             // Otherwise the client would wait for as long as the server allows.
             let _ = self.child.kill();
             let _ = self.child.wait();
         }
-        // The readers end with the pipes, after reading everything.
+        // The reader threads exit once they have drained the pipes.
         let until = Instant::now() + Duration::from_secs(1);
         while Arc::strong_count(&self.output) > 1 && Instant::now() < until {
             std::thread::sleep(Duration::from_millis(1));
@@ -107,11 +107,11 @@ impl Peer {
         self.output()
     }
 
-    /// Returns the 32 octets that s_client exported.
+    /// Returns the 32 bytes that s_client exported.
     pub(super) fn exported(&self) -> [u8; 32] {
         let output = self.output();
         let octets = exported(&output).unwrap_or_else(|| panic!("no keying material in\n{output}"));
-        octets.try_into().unwrap_or_else(|octets: Vec<u8>| panic!("{} octets in\n{output}", octets.len()))
+        octets.try_into().unwrap_or_else(|octets: Vec<u8>| panic!("{} bytes in\n{output}", octets.len()))
     }
 }
 
@@ -133,7 +133,7 @@ pub(super) fn probe(address: &str, more: &[&str]) -> String {
     format!("{}{}", String::from_utf8_lossy(&output.stderr), String::from_utf8_lossy(&output.stdout))
 }
 
-/// Returns the number of the alert that ended a handshake, from the output of s_client.
+/// Returns the number of the alert that aborted a handshake, from the output of s_client.
 pub(super) fn alert(output: &str) -> Option<u8> {
     let (_, rest) = output.split_once("SSL alert number ")?;
     rest.lines().next()?.trim().parse().ok()
@@ -171,7 +171,7 @@ fn answer(output: &str) -> Option<(u16, String)> {
 
 impl Drop for Peer {
     fn drop(&mut self) {
-        // Both fail only if the process has already ended.
+        // Both calls fail only if the process has already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

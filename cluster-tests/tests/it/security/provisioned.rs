@@ -1,4 +1,4 @@
-//! M2M nodes with provisioned root keys, and what they need to open a channel.
+//! M2M nodes with provisioned root keys, and helpers that open channels for them.
 
 use aws_lc_rs::key_wrap::{AES_256, AesKek, KeyWrap};
 use banyan_proto::v1::{ImportKeys, ProvisionedKey, RevokeKeys, keys_answer, keys_question};
@@ -14,7 +14,7 @@ pub(super) const BOOTSTRAP_LABEL: &str = "EXPORTER-ETSI-TC-M2M-Bootstrap";
 pub(super) const BOOTSTRAP: &str = "POST /m2m/bootstrap HTTP/1.1";
 pub(super) const CONNECT: &str = "POST /m2m/connection HTTP/1.1";
 
-/// A key with the identity under which the cluster knows it.
+/// A pre-shared key and its PSK identity.
 #[derive(Clone)]
 pub(super) struct Psk {
     pub(super) identity: String,
@@ -55,7 +55,7 @@ impl Node {
     }
 }
 
-/// Returns a root key with its identity in the MAS's own form.
+/// Returns a root key with an identity in the MAS's native format.
 pub(super) fn kmr(node: &[u8; 16], index: u32, key: [u8; 32]) -> Psk {
     Psk { identity: format!("kmr/{}/{index}@mas.example.com", hex(node)), key }
 }
@@ -103,7 +103,7 @@ pub(super) fn connect(what: &str, peer: &mut Peer, kmr: &Psk) -> ServiceConnecti
     let connection: u64 = text("securityConnectionId").parse().expect("a number");
     let index: u32 = text("securityKmcIndex").parse().expect("a number");
     let wrapped = unhex(text("securityEncryptedM2MKey")).expect("hexadecimal digits");
-    let kek = AesKek::new(&AES_256, &kmr.key).expect("32 octets");
+    let kek = AesKek::new(&AES_256, &kmr.key).expect("32 bytes");
     let mut key = [0; 32];
     kek.unwrap(&wrapped, &mut key).unwrap_or_else(|_| panic!("{what}: not wrapped with Kmr"));
     let identity = format!("kmc/{:016x}/{index}@nscl.example.com", connection);

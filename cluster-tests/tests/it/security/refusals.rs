@@ -1,5 +1,5 @@
-//! A client cannot use another client's identity, and data outside of TLS is not read (docs/standard/security.md 8,
-//! test 10).
+//! A client cannot use another client's identity, and plaintext at a TLS port is not processed
+//! (docs/standard/security.md 8, test 10).
 
 use std::time::{Duration, Instant};
 
@@ -21,7 +21,7 @@ const REGISTER: &str = "POST /m2m/scls HTTP/1.1\nContent-Type: application/xml";
 const CLOSED_WITHIN: Duration = Duration::from_secs(20);
 
 #[test]
-fn an_scl_of_another_node_is_denied_and_audited() {
+fn impersonating_the_scl_of_another_node_is_denied_and_audited() {
     if !peer::are_here() {
         return;
     }
@@ -33,13 +33,13 @@ fn an_scl_of_another_node_is_denied_and_audited() {
         let mut other = nodes[1].kmr.s_client(&cluster.mid(1).psk, &[]);
         connect("other", &mut other, &nodes[1].kmr);
         let scl = |id: &str| body::scl(id, &format!("http://{id}.example.com/m2m"));
-        assert_eq!(other.ask(REGISTER, &scl("other")).expect("an answer").0, 201);
+        assert_eq!(other.ask(REGISTER, &scl("other")).expect("a response").0, 201);
 
         for version in ["-tls1_2", "-tls1_3"] {
             let mut gw = nodes[0].kmr.s_client(address, &[version]);
             connect(version, &mut gw, &nodes[0].kmr);
             for id in ["other", "nobody"] {
-                let (status, answer) = gw.ask(REGISTER, &scl(id)).expect("an answer");
+                let (status, answer) = gw.ask(REGISTER, &scl(id)).expect("a response");
                 assert_eq!(status, 401, "{version} {id}: {answer}");
                 assert_eq!(
                     body::element(&answer, "statusCode"),
@@ -54,7 +54,7 @@ fn an_scl_of_another_node_is_denied_and_audited() {
                 ("GET /m2m HTTP/1.1", "http://other.example.com/m2m/applications/a"),
             ] {
                 let result = gw.ask(&format!("{head}\nFrom: {from}"), "");
-                let (status, answer) = result.expect("an answer");
+                let (status, answer) = result.expect("a response");
                 assert_eq!(status, 403, "{version} {head} from {from}: {answer}");
             }
         }
@@ -70,7 +70,7 @@ fn an_scl_of_another_node_is_denied_and_audited() {
     });
 }
 
-/// Waits until the leader's audit log has this number of refusals for a node.
+/// Waits until the leader's audit log has `count` rejections for an M2M node.
 async fn audited(cluster: &Cluster, what: &str, node: &str, count: usize) {
     let attempt = async || {
         let log = cluster.audit(cluster.leader_of_keys().await);
@@ -85,7 +85,7 @@ async fn audited(cluster: &Cluster, what: &str, node: &str, count: usize) {
 }
 
 #[test]
-fn plain_text_at_a_tls_port_is_closed_and_nothing_of_it_told() {
+fn plaintext_at_a_tls_port_is_rejected_and_not_logged() {
     beside(LIMIT, || async {
         let factory = Factory::new();
         let config = Config {
@@ -115,7 +115,7 @@ fn plain_text_at_a_tls_port_is_closed_and_nothing_of_it_told() {
                 // A reset is also acceptable: the data was not read.
                 let ended = tokio::time::timeout(CLOSED_WITHIN, socket.read_to_end(&mut answer)).await;
                 assert!(ended.is_ok(), "{what} of edge {edge} stays open");
-                // Nothing but what is wrong, if the reset leaves it.
+                // The only response is an error message, unless the reset discards it.
                 let answer = String::from_utf8_lossy(&answer);
                 let is_told = answer.starts_with("HTTP/1.1 400 ") && answer.contains("this port expects TLS");
                 assert!(answer.is_empty() || is_told, "{what} of edge {edge}: {answer}");
@@ -126,10 +126,10 @@ fn plain_text_at_a_tls_port_is_closed_and_nothing_of_it_told() {
         for edge in 0..2 {
             let log = cluster.edge_log(edge);
             assert!(log.contains("cluster found"), "{log}");
-            assert!(!log.contains(&marker), "edge {edge} told of a body");
+            assert!(!log.contains(&marker), "edge {edge} logged a body");
         }
         for node in 0..cluster.len() {
-            assert!(!cluster.node_log(node).contains(&marker), "node {node} told of a body");
+            assert!(!cluster.node_log(node).contains(&marker), "node {node} logged a body");
         }
     });
 }

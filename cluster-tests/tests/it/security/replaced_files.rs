@@ -23,7 +23,7 @@ const REVOKED: u64 = 5;
 const ROUNDS: u64 = 5;
 
 #[test]
-fn replaced_files_count_for_the_next_handshake_and_refuse_nobody() {
+fn replaced_files_apply_to_the_next_handshake_without_rejecting_valid_clients() {
     if !peer::are_here() {
         return;
     }
@@ -76,7 +76,7 @@ fn replaced_files_count_for_the_next_handshake_and_refuse_nobody() {
             let attempt = async || {
                 let is_done = connections.load(Ordering::Relaxed) >= so_far + 12
                     || coming.iter().any(|one| one.is_finished());
-                is_done.then_some(()).ok_or("nobody comes in any more")
+                is_done.then_some(()).ok_or("no new connection succeeds")
             };
             eventually(Duration::from_secs(20), attempt).await;
         }
@@ -95,7 +95,7 @@ fn replaced_files_count_for_the_next_handshake_and_refuse_nobody() {
             assert_eq!(now.trim(), file.trim(), "{what} shows the new certificate");
             assert_ne!(now, first);
             let result = open(&factory, address, "revoked").ask("GET /m2m HTTP/1.1", "");
-            let output = result.expect_err("it is on the list now");
+            let output = result.expect_err("the certificate is revoked now");
             assert_eq!(peer::alert(&output), Some(CERTIFICATE_REVOKED), "{what}\n{output}");
         }
         for (what, name, peer) in &mut standing {
@@ -106,7 +106,7 @@ fn replaced_files_count_for_the_next_handshake_and_refuse_nobody() {
     });
 }
 
-/// Returns listeners that watch files, some of each edge.
+/// Returns listeners that watch files, from both edges.
 fn listeners(cluster: &Cluster) -> [(&'static str, &str); 4] {
     [
         ("bootstrap", &cluster.mid(0).bootstrap),
@@ -134,7 +134,7 @@ fn shown(factory: &Factory, address: &str) -> String {
     }
 }
 
-/// Makes a new connection and waits for any response, because in TLS 1.3 a refusal shows only then.
+/// Opens a new connection and waits for any response, because TLS 1.3 reveals a rejection only then.
 async fn comes_in(client: Arc<ClientConfig>, address: &str) -> std::io::Result<()> {
     let socket = TcpStream::connect(address).await?;
     let name = "nscl".try_into().expect("a name");

@@ -1,4 +1,4 @@
-//! The life of bearer tokens at every edge, from their creation by `banyan ctl` to their revocation.
+//! The lifecycle of bearer tokens at every edge, from creation with `banyan ctl` to revocation.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -29,11 +29,11 @@ async fn ask(edge: &str, token: &str, method: &str, path: &str, from: &str, body
     let bearer = format!("Bearer {token}");
     let headers = [("authorization", bearer.as_str()), ("content-type", "application/xml")];
     let reply = Device::new([edge], from).request(method, path, &headers, body.as_bytes()).await;
-    reply.unwrap_or_else(|failure| panic!("{method} {path}: no answer: {failure}"))
+    reply.unwrap_or_else(|failure| panic!("{method} {path}: no response: {failure}"))
 }
 
 #[test]
-fn a_token_speaks_for_its_application_until_it_is_revoked() {
+fn a_token_authenticates_its_application_until_it_is_revoked() {
     alone(LIMIT, || async {
         let cluster = cluster(Config { tokens: true, ..Config::default() }).await;
         let [one, other] = cluster.edges().try_into().expect("two edges");

@@ -16,7 +16,8 @@ use crate::support::{cluster, expect, waiting};
 const LIMIT: Duration = Duration::from_secs(240);
 const GROUP: &str = "/m2m/groups/all";
 
-/// Devices `box-0`, `box-1` and so on in one group. Each has had a session and opens another only when a test tells it to.
+/// Devices `box-0`, `box-1` and so on in one group. Each has had one session and opens another only when the test
+/// triggers it.
 struct Fleet {
     cluster: Cluster,
     _edge: Edge,
@@ -59,7 +60,7 @@ impl Fleet {
         expect("members", 200, self.operator.request("PUT", &path, &headers, body.as_bytes()).await);
     }
 
-    /// Lets the devices for which `is_online` holds open sessions until the progress meets the condition.
+    /// Opens periodic sessions for the devices that `is_online` selects, until the progress satisfies `condition`.
     async fn inform_until(
         &mut self,
         name: &str,
@@ -139,7 +140,7 @@ fn the_target_version_decides_which_devices_succeed_and_which_are_left_alone() {
         assert_eq!(fleet.downloads(), [0, 1], "{progress}");
         assert_eq!(["succeeded", "upToDate"].map(|name| number(&progress, name)), [1, 1]);
 
-        // The devices report a successful transfer, and come back with the version that they had.
+        // The devices report a successful transfer, but restart with their old version.
         fleet.start_campaign("rollback", "<c:version>3.0</c:version><c:minutes>1</c:minutes>").await;
         let until = Instant::now() + PATIENCE;
         while fleet.downloads() != [1, 2] {
@@ -223,7 +224,7 @@ fn a_campaign_starts_after_a_hundred_have_finished_and_ctl_lists_and_deletes_the
 }
 
 #[test]
-fn a_delayed_write_to_a_group_reaches_devices_that_come_after_its_first_attempt() {
+fn a_delayed_group_write_reaches_devices_that_connect_after_the_first_attempt() {
     waiting(LIMIT, || async {
         // More devices than one fan-out addresses concurrently.
         let mut fleet = Fleet::start(40, |_, config| config).await;
