@@ -1,5 +1,5 @@
-//! Gives each cluster test a thread, because it waits there for its share of the machine (`tests/it/support.rs`). With one thread for
-//! each core, tests that mostly wait would run one after another.
+//! Gives each cluster test its own thread, on which the test waits for its share of the machine
+//! (`tests/it/support.rs`). With one thread per core, tests that mostly wait would run sequentially.
 
 fn main() {
     // Cargo also sets this variable when it runs the package's tests. `--test-threads` overrides it.

@@ -1,11 +1,11 @@
-//! The programs under test, built once per test run with the profile of the tests.
+//! The binaries under test, built once per test run with the same profile as the tests.
 
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
 
-/// Paths of the two programs.
+/// Paths of the two binaries.
 #[derive(Clone, Debug)]
 pub struct Binaries {
     /// `banyan`.
@@ -22,15 +22,15 @@ impl Binaries {
     }
 }
 
-/// Has [`build`] return the programs in `folder` instead of building them.
+/// Makes [`build`] return the binaries in the given directory instead of building them.
 ///
 /// # Panics
-/// They have been built already.
+/// The binaries have already been built.
 pub fn use_folder(folder: &Path) {
-    BUILT.set(Binaries::in_directory(folder)).expect("programs are chosen before they are used");
+    BUILT.set(Binaries::in_directory(folder)).expect("the binaries are chosen before their first use");
 }
 
-/// Builds both programs at the first call, and returns their paths. If `BANYAN_PROGRAMS` names a directory, the
+/// Builds both binaries on the first call, and returns their paths. If `BANYAN_PROGRAMS` names a directory, the
 /// binaries in it are used instead, for example those of an earlier release.
 ///
 /// # Panics
@@ -40,16 +40,16 @@ pub fn build() -> &'static Binaries {
         if let Some(directory) = std::env::var_os("BANYAN_PROGRAMS") {
             return Binaries::in_directory(Path::new(&directory));
         }
-        // A test binary runs from <target>/<profile>/deps, a program from <target>/<profile>.
-        let program = std::env::current_exe().expect("a running program has a path");
-        let folder = program.parent().expect("a program stands in a folder");
+        // A test binary runs from `<target>/<profile>/deps`, other binaries from `<target>/<profile>`.
+        let program = std::env::current_exe().expect("the current executable has a path");
+        let folder = program.parent().expect("the executable has a parent directory");
         let folder = if folder.ends_with("deps") {
-            folder.parent().expect("deps stands in a profile")
+            folder.parent().expect("deps is in a profile directory")
         } else {
             folder
         };
         let profile = folder.file_name().expect("a profile has a name");
-        // Only this folder does not have the name of its profile.
+        // `debug` is the only directory that is not named after its profile.
         let profile = if profile == "debug" { OsStr::new("dev") } else { profile };
         let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
         let status = Command::new(cargo)
@@ -66,11 +66,11 @@ pub fn build() -> &'static Binaries {
             ])
             .arg(profile)
             .arg("--target-dir")
-            .arg(folder.parent().expect("a profile stands in the target folder"))
+            .arg(folder.parent().expect("the profile directory is in the target directory"))
             .current_dir(env!("CARGO_MANIFEST_DIR"))
             .status()
             .expect("cargo can be run");
-        assert!(status.success(), "the programs under test do not build: {status}");
+        assert!(status.success(), "failed to build the binaries under test: {status}");
         Binaries::in_directory(folder)
     })
 }

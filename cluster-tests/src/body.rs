@@ -9,7 +9,7 @@ const OPEN: &str = r#"<?xml version="1.0" encoding="UTF-8"?>"#;
 const M2M: &str = r#"xmlns:m2m="http://uri.etsi.org/m2m""#;
 const XMIME: &str = r#"xmlns:xmime="http://www.w3.org/2005/05/xmlmime""#;
 
-/// An application with this appId; without `access_right` only the application itself has rights on it.
+/// An application with this appId; without `access_right`, only the application itself can access it.
 pub fn application(id: &str, access_right: Option<&str>) -> String {
     let right =
         access_right.map_or(String::new(), |uri| format!("<m2m:accessRightID>{uri}</m2m:accessRightID>"));
@@ -59,7 +59,7 @@ pub fn group(id: &str, member_type: &str, members: &[String]) -> String {
     )
 }
 
-/// A permission that gives these flags to these holders.
+/// A permission that grants these flags to these holders.
 pub fn permission(id: &str, flags: &[&str], holders: &[&str]) -> String {
     let flags: String = flags.iter().map(|flag| format!("<m2m:flag>{flag}</m2m:flag>")).collect();
     let holders: String = holders.iter().map(|uri| format!("<m2m:holderRef>{uri}</m2m:holderRef>")).collect();

@@ -29,7 +29,7 @@ struct State {
     /// Uploads that are neither completed nor aborted, with their parts.
     uploads: Mutex<BTreeMap<String, BTreeMap<u32, Bytes>>>,
     requests: AtomicUsize,
-    /// Number of parts after which further ones are refused; 0: no limit.
+    /// Number of parts after which further parts are rejected; 0: no limit.
     parts_max: AtomicUsize,
     parts: AtomicUsize,
 }
@@ -53,7 +53,7 @@ impl Bucket {
         Bucket { server, state }
     }
 
-    /// Returns the environment variables that a program needs to use the bucket.
+    /// Returns the environment variables that a process needs to use the bucket.
     pub fn environment(&self) -> [(&'static str, String); 5] {
         [
             ("AWS_ENDPOINT_URL", format!("http://{}", self.server.authority)),
@@ -69,7 +69,7 @@ impl Bucket {
         self.state.objects.lock().keys().cloned().collect()
     }
 
-    /// Changes an octet in the middle of an object.
+    /// Corrupts one byte in the middle of an object.
     ///
     /// # Panics
     /// There is no such object.
@@ -82,7 +82,7 @@ impl Bucket {
         *object = bytes.into();
     }
 
-    /// Refuses all parts after this number; 0: no limit.
+    /// Rejects all parts after the next `count`; 0: no limit.
     pub fn limit_parts(&self, count: usize) {
         self.state.parts.store(0, Ordering::Relaxed);
         self.state.parts_max.store(count, Ordering::Relaxed);
@@ -93,7 +93,7 @@ impl Bucket {
         self.state.uploads.lock().len()
     }
 
-    /// Returns the number of answered requests.
+    /// Returns the number of requests received.
     pub fn requests(&self) -> usize {
         self.state.requests.load(Ordering::Relaxed)
     }

@@ -1,4 +1,4 @@
-//! Measures how a node that was away catches up: the time, and whether by log or by snapshot.
+//! Measures how a restarted node catches up: the time that it takes, and whether it uses the log or a snapshot.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -20,7 +20,7 @@ pub struct CatchUp {
 /// Returns the committed index of each group, as known to the nodes other than `away`.
 ///
 /// # Panics
-/// None of them answers within 20 s.
+/// None of those nodes responds within 20 s.
 pub async fn committed(cluster: &Cluster, away: usize) -> BTreeMap<u64, u64> {
     let until = Instant::now() + Duration::from_secs(20);
     loop {
@@ -35,7 +35,7 @@ pub async fn committed(cluster: &Cluster, away: usize) -> BTreeMap<u64, u64> {
         if !committed.is_empty() {
             return committed;
         }
-        assert!(Instant::now() < until, "no node tells its groups");
+        assert!(Instant::now() < until, "no node reported its groups within 20 s");
         tokio::time::sleep(POLL).await;
     }
 }
@@ -43,7 +43,7 @@ pub async fn committed(cluster: &Cluster, away: usize) -> BTreeMap<u64, u64> {
 /// Waits until `node`, which has just been restarted, has applied everything that the others have committed.
 ///
 /// # Errors
-/// The missing entries after `within`: group, applied index, required index.
+/// The node is still behind after `within`. The error lists each group with its applied and required index.
 pub async fn wait(cluster: &Cluster, node: usize, within: Duration) -> Result<CatchUp, String> {
     let start = Instant::now();
     let targets = committed(cluster, node).await;

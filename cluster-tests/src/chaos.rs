@@ -1,9 +1,9 @@
-//! Chaos tests: clients of many kinds exercise the product's guarantees on a cluster of real processes, while nodes,
-//! edges, disks, clocks and network links fail according to a seed. A run consists of rounds. Each round has its own
-//! subtrees; at its end all faults are repaired, and every checker compares the responses with the stored data. So
-//! memory and the search for a linear order do not grow with the length of a run.
+//! Chaos tests: many kinds of clients exercise the product's guarantees on a cluster of real processes, while a seed
+//! determines which nodes, edges, disks, clocks and network links fail. A run consists of rounds, each with its own
+//! subtrees. At the end of a round, all faults are repaired and every checker compares the responses with the stored
+//! data. Memory usage and the linearizability search therefore do not grow with the length of a run.
 //!
-//! `cargo chaos --help` tells how to run it; two tests run it for a short time.
+//! See `cargo chaos --help` for usage. Two tests perform short runs.
 
 mod fault;
 mod feeds;
@@ -51,13 +51,13 @@ const NODES: usize = 4;
 const EDGES: usize = 2;
 /// maxNrOfInstances of the small container.
 const FEW: u64 = 10;
-/// Time limit after the last fault of a round until no shard moves and all replicas have applied the same entry.
+/// Timeout, after the last fault of a round, for all shard moves to finish and all replicas to apply the same entry.
 const RESTS_WITHIN: Duration = Duration::from_secs(60);
 
 /// Options of a run.
 #[derive(Debug)]
 pub struct Options {
-    /// Kinds of faults. Those that this machine does not support are skipped, and the reason is printed.
+    /// Kinds of faults. Kinds that this machine does not support are skipped, and the reason is printed.
     pub kinds: Vec<Fault>,
     /// Duration of the run, including the checks between the rounds.
     pub length: Duration,
@@ -67,8 +67,8 @@ pub struct Options {
     pub planted: Option<&'static str>,
 }
 
-/// Runs until the time is over or a guarantee is violated. In that case the logs and data of the processes are kept,
-/// unless a bug was planted.
+/// Runs until the time is up or a guarantee is violated. After a violation, the logs and data of the processes are
+/// kept, unless a bug was planted.
 pub async fn run(binaries: &Binaries, options: Options, seed: &Seed) -> Report {
     let Options { kinds, length, round, planted } = options;
     let (lan, kinds) = possible_faults(kinds);
@@ -98,7 +98,7 @@ pub async fn run(binaries: &Binaries, options: Options, seed: &Seed) -> Report {
     };
     while run.report.violations.is_empty() && (run.report.rounds == 0 || run.start.elapsed() < length) {
         let duration = round.min(length.saturating_sub(run.start.elapsed()));
-        // If a process never becomes ready or never answers, the round panics. That is a violation like any other.
+        // The round panics if a process never becomes ready or never responds, which counts as a violation.
         let result = AssertUnwindSafe(run.round(duration)).catch_unwind().await;
         if let Err(panic) = result {
             run.judge::<()>("availability", Err(reason(&*panic)));
@@ -115,7 +115,7 @@ pub async fn run(binaries: &Binaries, options: Options, seed: &Seed) -> Report {
 fn reason(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<String>().map(String::as_str);
     text.or_else(|| panic.downcast_ref::<&str>().copied())
-        .unwrap_or("for no reason that is a text")
+        .unwrap_or("panic without a message")
         .to_owned()
 }
 
@@ -179,7 +179,7 @@ impl Run<'_> {
         stop.store(true, Ordering::Relaxed);
         let history = registers.end(&self.cluster, start, &mut self.report).await;
         if let Some(figures) = self.judge("linearizability", registers::check(&history)) {
-            self.report.count_checked("operations on registers in one order", figures.ordered);
+            self.report.count_checked("register operations linearized", figures.ordered);
         }
         self.report.history = history;
         all.end(self, &subscriber).await;
@@ -191,9 +191,9 @@ impl Run<'_> {
         feeds.end(self, &subscriber).await;
         let replicas = replicas_at_rest(&self.cluster).await;
         if let Some(bytes) = self.judge("replicas", replicas::check(&replicas)) {
-            self.report.count_checked("replicas the same as the others", replicas.len());
+            self.report.count_checked("replicas identical within their group", replicas.len());
             self.report.count_checked(
-                "octets of one replica of each group",
+                "bytes compared (one replica per group)",
                 usize::try_from(bytes).unwrap_or(usize::MAX),
             );
         }
@@ -221,7 +221,7 @@ impl Run<'_> {
         report.took = self.start.elapsed();
         report.faults = self.faults.counts();
         eprintln!(
-            "round {}, {:.0} s: {} operations and {} faults so far, {} violations; the largest node has {} MiB",
+            "round {}, {:.0} s: {} operations and {} faults so far, {} violations; the largest node uses {} MiB",
             report.rounds,
             report.took.as_secs_f64(),
             report.operations.values().map(|tally| tally.tried).sum::<u64>(),
@@ -232,14 +232,14 @@ impl Run<'_> {
     }
 }
 
-/// Waits until no shard moves or is split or merged, and each has its three replicas.
+/// Waits until no shard is being moved, split or merged, and each has its three replicas.
 async fn wait_for_placement(cluster: &Cluster) {
     let is_placed = |shard: &ShardInfo| {
         !shard.moving && shard.leaving.is_empty() && shard.split.is_none() && shard.replicas.len() == 3
     };
     eventually(RESTS_WITHIN, async || match cluster.directory().await {
         Some(state) if state.merges.is_empty() && state.shards.iter().all(is_placed) => Ok(()),
-        state => Err(format!("shards still move: {state:?}")),
+        state => Err(format!("shards are still moving: {state:?}")),
     })
     .await;
 }
@@ -263,7 +263,7 @@ pub async fn replicas_at_rest(cluster: &Cluster) -> Vec<Replica> {
 /// Deletes the resources of a round, so that the next one starts with an empty tree.
 async fn remove(cluster: &Cluster, round: u64) {
     let path_of = |name: &str| format!("/m2m/applications/r{round}-{name}");
-    // The owner of a right is deleted after the resources that the right governs.
+    // The owner of an accessRight is deleted after the resources that the accessRight governs.
     let owned =
         [("member", "owner", 3), ("room", "keeper", 3)].into_iter().flat_map(|(name, owner, count)| {
             (0..count).map(move |number| (format!("{name}{number}"), owner.to_owned()))

@@ -1,9 +1,9 @@
 //! A cluster of real processes on the loopback interface: three `banyan node`, two `banyan-edge`, and files in a
-//! temporary folder.
+//! temporary directory.
 //!
 //! Tests always wait for a condition (`/readyz`), never for a fixed time. If a test panics, the last lines of every
-//! process's log are printed and the folder is kept. Dropping the cluster kills the processes that it started, by their
-//! ids.
+//! process's log are printed and the directory is kept. Dropping the cluster kills the processes that it started, by
+//! process id.
 
 mod addresses;
 mod config;
@@ -38,7 +38,7 @@ pub struct Cluster {
     temporary: Option<TempDir>,
 }
 
-/// A program with everything that is needed to restart it with the same configuration.
+/// A node or edge, with everything that is needed to restart it with the same configuration.
 #[derive(Debug)]
 struct Member {
     name: String,
@@ -46,11 +46,11 @@ struct Member {
     arguments: Vec<String>,
     /// Address of the admin HTTP server.
     admin: String,
-    /// Address that it serves: gRPC for a node, HTTP for an edge.
+    /// Service address: gRPC for a node, HTTP for an edge.
     address: String,
     /// Addresses at which an edge listens for SCLs.
     mid: Mid,
-    /// Address at which an edge takes MQTT.
+    /// Address at which an edge listens for MQTT.
     mqtt: String,
     /// Addresses at which an edge listens for CoAP.
     coap: CoapAddresses,
@@ -58,9 +58,9 @@ struct Member {
     managed_devices: String,
     /// Address at which a node accepts keys.
     handover: String,
-    /// Network and place in which it runs.
+    /// The LAN and the host on it where the member runs.
     place: Option<(Arc<Lan>, usize)>,
-    /// The disk with its data, if faults can be injected into it.
+    /// The member's data disk, if faults can be injected into it.
     disk: Option<Disk>,
     release: Release,
     process: Option<Process>,
@@ -82,12 +82,12 @@ impl Cluster {
         self.config.shards
     }
 
-    /// Returns the folder with configuration, data and logs.
+    /// Returns the directory with configuration, data and logs.
     pub fn folder(&self) -> &Path {
         &self.folder
     }
 
-    /// The data folder of a node.
+    /// Returns a node's data directory.
     pub fn data(&self, node: usize) -> PathBuf {
         self.folder.join(&self.nodes[node].name)
     }
@@ -103,10 +103,10 @@ impl Cluster {
     /// Returns the content of a node's audit log.
     ///
     /// # Panics
-    /// It cannot be read.
+    /// The file cannot be read.
     pub fn audit(&self, node: usize) -> String {
         let file = self.folder.join(format!("node-{node}")).join("audit.jsonl");
-        std::fs::read_to_string(file).expect("a node that led the keys' group has an audit log")
+        std::fs::read_to_string(file).expect("a node that led the key group has an audit log")
     }
 
     /// Returns the log of a node, over all its starts.
@@ -121,7 +121,7 @@ impl Cluster {
             .unwrap_or_default()
     }
 
-    /// Prints the ends of all logs and keeps the folder, because something went wrong.
+    /// Prints the tail of every log and keeps the directory, for debugging a failure.
     pub fn keep(&mut self) {
         for member in self.nodes.iter().chain(&self.edges) {
             let log = std::fs::read_to_string(self.folder.join(format!("{}.log", member.name)));
@@ -138,7 +138,7 @@ impl Drop for Cluster {
         if std::thread::panicking() {
             self.keep();
         }
-        // Processes are killed when their handles are dropped, even frozen ones, because SIGKILL works on them.
+        // Processes are killed when their handles are dropped; SIGKILL also works on frozen processes.
     }
 }
 

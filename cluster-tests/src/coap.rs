@@ -20,11 +20,11 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_openssl::SslStream;
 
-/// Interval of retransmissions. It does not grow, so that a test continues soon after a fault.
+/// Retransmission interval. There is no backoff, so that a test resumes soon after a fault.
 const RETRANSMIT_AFTER: Duration = Duration::from_secs(1);
 const BLOCK_BYTES: usize = 1_024;
 const MESSAGE_BYTES_MAX: usize = 64 << 10;
-/// Limit of received messages that the caller has not taken, and of the message ids that detect duplicates.
+/// Maximum number of unread messages, and of message ids kept for deduplication.
 const QUEUE_MAX: usize = 4_096;
 /// The first message on a TCP connection (RFC 8323 5.3).
 const CAPABILITIES: Code = Code::new(7, 1);
@@ -120,7 +120,7 @@ impl Client {
     /// `option::OBSERVE` set to 0. A request without a token gets a random one.
     ///
     /// # Errors
-    /// The connection or session has ended, the port is closed, or the server has sent a malformed message.
+    /// The connection or session has closed, the port is closed, or the server has sent a malformed message.
     pub async fn send(&mut self, request: Message) -> io::Result<Message> {
         let length = request.payload.len();
         let mut offset = 0;
@@ -199,7 +199,7 @@ impl Client {
         let mut is_acknowledged = false;
         loop {
             if !is_acknowledged {
-                // If the task has ended, `receive` returns the reason.
+                // If the task has exited, `receive` returns the reason.
                 let _ = self.outgoing.send(request.clone()).await;
                 is_acknowledged = self.is_tcp;
             }

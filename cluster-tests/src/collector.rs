@@ -1,4 +1,4 @@
-//! A trace collector that receives OTLP exports, like the one of OpenTelemetry.
+//! A trace collector that receives OTLP exports, like the OpenTelemetry Collector.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,21 +17,21 @@ use tokio::task::JoinHandle;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{Request, Response, Status};
 
-/// Maximum number of stored steps; further ones are only counted.
+/// Maximum number of stored spans; further spans are only counted.
 const STEPS_MAX: usize = 100_000;
 
-/// An exported step of a trace.
+/// An exported span.
 #[derive(Clone, Debug)]
 pub struct Step {
-    /// `service.name` of its process.
+    /// `service.name` of the exporting process.
     pub program: String,
-    /// Name of the step.
+    /// Name of the span.
     pub name: String,
-    /// Id of the trace, in hexadecimal digits.
+    /// Trace id, in hexadecimal.
     pub trace: String,
-    /// Id of the step, in the same form.
+    /// Span id, in hexadecimal.
     pub id: String,
-    /// Id of the parent step; empty for the first one.
+    /// Id of the parent span; empty for a root span.
     pub parent: String,
 }
 
@@ -67,21 +67,21 @@ impl Collector {
         let service = TraceServiceServer::new(Service(Arc::clone(&received_steps)));
         let serving = tokio::spawn(async move {
             let server = tonic::transport::Server::builder().add_service(service);
-            // The server only ends by being aborted.
+            // The server runs until it is aborted.
             let _ = server.serve_with_incoming(TcpListenerStream::new(listener)).await;
         });
         Collector { endpoint: format!("http://{address}"), received_steps, serving }
     }
 
-    /// Returns the number of received steps.
+    /// Returns the number of received spans.
     pub fn count(&self) -> u64 {
         self.received_steps.lock().count
     }
 
-    /// Waits until the steps of a trace satisfy `enough`.
+    /// Waits until the spans of a trace satisfy `enough`.
     ///
     /// # Errors
-    /// The steps received before the time limit.
+    /// The wait times out. The error contains the spans received so far.
     pub async fn wait(
         &self,
         trace: &str,

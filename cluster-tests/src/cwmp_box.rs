@@ -1,8 +1,9 @@
-//! Simulated devices that speak TR-069 (CWMP), for tests and for load.
+//! Simulated TR-069 (CWMP) devices, for tests and load generation.
 //!
-//! A [`CwmpBox`] behaves like a real device, with its [`Habits`] if need be: it informs the edge, answers its remote
-//! procedure calls, and after the session does what it was told. It is an independent reading of the protocol and
-//! shares no code with the product. Its log of [`Effect`]s shows whether something happened twice.
+//! A [`CwmpBox`] behaves like a real device, optionally with the quirks in [`Habits`]: it sends an Inform to the edge,
+//! responds to the edge's remote procedure calls, and executes the requested tasks after the session. It is an
+//! independent implementation of the protocol and shares no code with the product. Its log of [`Effect`]s shows whether
+//! an action was executed twice.
 //!
 //! ```ignore
 //! let device = CwmpBox::new(Config { edge, serial: "S1".to_owned(), ..Config::default() });
@@ -11,8 +12,8 @@
 //! device.session(events).await?;
 //! ```
 //!
-//! [`CwmpBox::run`] does all this by itself and also answers connection requests. A device has no thread and, between
-//! its sessions, no connection, so one process can hold tens of thousands.
+//! [`CwmpBox::run`] does all this automatically and also handles connection requests. A device has no thread and,
+//! between sessions, no connection, so one process can hold tens of thousands.
 
 mod config;
 mod connection_requests;
@@ -49,7 +50,7 @@ pub use self::habits::Habits;
 const MANUFACTURER: &str = "ACME";
 const OUI: &str = "00D09E";
 const PRODUCT_CLASS: &str = "Box";
-/// Parameters that every Inform has to contain.
+/// Parameters that every Inform must contain.
 const FORCED: [&str; 5] = [
     "DeviceInfo.HardwareVersion",
     "DeviceInfo.SoftwareVersion",
@@ -58,16 +59,16 @@ const FORCED: [&str; 5] = [
     "ManagementServer.ConnectionRequestURL",
 ];
 
-/// Something that a device has done and that must not happen twice.
+/// An action that a device has executed and that must not happen twice.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Effect {
-    /// It has restarted.
+    /// The device rebooted.
     Rebooted,
-    /// It has gone back to the settings of the factory.
+    /// The device performed a factory reset.
     Reset,
-    /// It has fetched a file from this URL.
+    /// The device downloaded a file from this URL.
     Downloaded(String),
-    /// It has sent a file to this URL.
+    /// The device uploaded a file to this URL.
     Uploaded(String),
     /// The edge has set this parameter to this value.
     Set(String, String),
@@ -75,11 +76,11 @@ pub enum Effect {
     Added(String),
     /// The edge has deleted this row of a table.
     Deleted(String),
-    /// It has installed software from this URL.
+    /// The device installed software from this URL.
     Installed(String),
-    /// It has updated the software with this UUID.
+    /// The device updated the software with this UUID.
     Updated(String),
-    /// It has removed the software with this UUID.
+    /// The device uninstalled the software with this UUID.
     Uninstalled(String),
 }
 
@@ -103,23 +104,23 @@ impl From<&'static str> for Event {
     }
 }
 
-/// Reason why a session has failed.
+/// The reason why a session failed.
 #[derive(Debug, thiserror::Error)]
 pub enum SessionError {
     /// `ManagementServer.URL` is not an `http` URL.
-    #[error("no address of an edge")]
+    #[error("ManagementServer.URL is not a valid http URL")]
     Address,
     /// The connection failed.
     #[error(transparent)]
     Http(#[from] crate::http::Error),
-    /// The edge answered with this status.
+    /// The edge responded with this status.
     #[error("status {0}")]
     Refused(u16),
-    /// The edge broke the protocol.
+    /// The edge violated the protocol.
     #[error("malformed message: {0}")]
     Malformed(String),
-    /// The device ended the session, as its habits are.
-    #[error("the device hung up")]
+    /// The device aborted the session because of a quirk.
+    #[error("the device closed the connection")]
     HungUp,
 }
 
@@ -128,43 +129,43 @@ pub enum SessionError {
 pub struct CwmpBox {
     habits: Habits,
     state: Mutex<State>,
-    /// Wakes [`CwmpBox::run`] when a change has to be reported at once.
+    /// Wakes [`CwmpBox::run`] when a change must be reported immediately.
     changed: Notify,
 }
 
-/// Everything that a device remembers.
+/// The state of a device.
 #[derive(Debug)]
 struct State {
     root: &'static str,
     habits: Habits,
-    /// Data model as the device left the factory.
+    /// The data model with factory defaults.
     factory: Arc<DataModel>,
     model: Arc<DataModel>,
     /// True until a session has succeeded.
     is_new: bool,
-    /// Events that no successful session has told.
+    /// Events that no successful session has reported yet.
     events: Vec<Event>,
-    /// Names of changed parameters that no successful session has told.
+    /// Names of changed parameters that no successful session has reported yet.
     changes: Vec<String>,
-    /// Names and contents of messages, which are sent in each session until their responses come.
+    /// Names and contents of messages that are resent in each session until the edge responds to them.
     reports: Vec<(String, String)>,
     tasks: Vec<Task>,
     effects: Vec<Effect>,
     /// Number of sessions that have failed since the last successful one.
     failures: u32,
-    /// Number of messages, which makes their ids.
+    /// Number of messages sent, used to generate their ids.
     messages: u32,
-    /// The last session's challenge, for devices that use it again.
+    /// The last session's challenge, for devices that reuse it.
     challenge: Option<Challenge>,
 }
 
 impl State {
-    /// Returns the value of a parameter, named from the root on; empty if there is none.
+    /// Returns the value of a parameter, named relative to the root; empty if there is none.
     fn get(&self, name: &str) -> String {
         self.model.get(&format!("{}{name}", self.root)).map(|known| known.value.clone()).unwrap_or_default()
     }
 
-    /// Sets a parameter, named from the root on.
+    /// Sets a parameter, named relative to the root.
     fn set(&mut self, name: &str, value: &str) {
         let name = format!("{}{name}", self.root);
         if let Some(parameter) = Arc::make_mut(&mut self.model).get_mut(&name) {
@@ -200,7 +201,7 @@ impl State {
 }
 
 impl CwmpBox {
-    /// Creates a device. It does nothing by itself until [`CwmpBox::run`].
+    /// Creates a device, which stays passive until [`CwmpBox::run`] is called.
     pub fn new(config: Config) -> CwmpBox {
         let factory = Arc::new(config.data_model());
         let state = State {
@@ -229,7 +230,7 @@ impl CwmpBox {
     /// Waits until the effects satisfy `enough`.
     ///
     /// # Errors
-    /// The effects at the time limit.
+    /// The wait times out. The error contains the effects so far.
     pub async fn wait(
         &self,
         within: Duration,
@@ -253,8 +254,8 @@ impl CwmpBox {
         self.state.lock().model.get(name).map(|parameter| parameter.value.clone())
     }
 
-    /// Changes a parameter as the device's user or its surroundings do. The next Inform reports that if the edge has
-    /// asked for it.
+    /// Changes a parameter locally, as the device's user or environment would. The next Inform reports the change if
+    /// the edge has enabled notifications for the parameter.
     pub fn change(&self, name: &str, value: &str) {
         let mut state = self.state.lock();
         let Some(parameter) = Arc::make_mut(&mut state.model).get_mut(name) else { return };
@@ -269,16 +270,16 @@ impl CwmpBox {
         }
     }
 
-    /// Adds a message that the device sends in its next sessions until it is answered, such as `Kicked`.
+    /// Adds a message, such as `Kicked`, that the device sends in each session until the edge responds to it.
     pub fn add_report(&self, name: &str, content: &str) {
         self.state.lock().reports.push((name.to_owned(), content.to_owned()));
     }
 
-    /// Informs the edge of these events, and of those that earlier sessions failed to tell, and answers until the edge
-    /// has no more questions. Returns the names of the RPCs.
+    /// Sends an Inform with these events and any that earlier sessions failed to report, then responds to RPCs until
+    /// the edge has no more. Returns the names of the RPCs.
     ///
     /// # Errors
-    /// The session failed; the device remembers what it has to tell.
+    /// The session failed; the device keeps the unreported events and changes.
     pub async fn session<E: Into<Event>>(
         &self,
         events: impl IntoIterator<Item = E>,
@@ -337,7 +338,7 @@ impl CwmpBox {
         EdgeConnection::new(&url, account, self.habits, state.challenge.clone())
     }
 
-    /// Begins a session and tells the edge everything that it has to know. Returns its first question; empty if it has
+    /// Starts a session and sends the Inform and all pending reports. Returns the edge's first RPC; empty if there is
     /// none.
     async fn inform(&self, edge: &mut EdgeConnection) -> Result<String, SessionError> {
         if self.habits.empty_request_first {
@@ -357,7 +358,7 @@ impl CwmpBox {
         edge.post("").await
     }
 
-    /// Sends a message of the device and checks that the edge responds to it.
+    /// Sends a device request and checks the edge's response.
     async fn ask(&self, edge: &mut EdgeConnection, name: &str, content: &str) -> Result<(), SessionError> {
         let id = {
             let mut state = self.state.lock();
@@ -370,13 +371,13 @@ impl CwmpBox {
         if response.name == "Fault" {
             let fault = response.element.descendants().find(|part| part.has_tag_name("FaultCode"));
             let code = fault.and_then(|code| code.text()).unwrap_or_default();
-            return Err(malformed(&format!("{name} is answered with fault {code}")));
+            return Err(malformed(&format!("the response to {name} is fault {code}")));
         }
         if response.name != format!("{name}Response") {
-            return Err(malformed(&format!("{name} is answered with {}", response.name)));
+            return Err(malformed(&format!("unexpected response to {name}: {}", response.name)));
         }
         if response.id.trim() != id && !self.habits.no_id {
-            return Err(malformed(&format!("{name} is answered with another id")));
+            return Err(malformed(&format!("the response to {name} has a different id")));
         }
         Ok(())
     }
@@ -388,7 +389,7 @@ impl CwmpBox {
         Document::parse(text).map_err(|error| malformed(&error.to_string()))
     }
 
-    /// Answers an RPC; returns its name and the answer.
+    /// Handles an RPC, and returns its name and the response.
     fn answer(&self, question: &str) -> Result<(String, String), SessionError> {
         let document = self.parse(question)?;
         let question = Message::read(&document).map_err(malformed)?;

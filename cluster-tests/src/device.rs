@@ -1,5 +1,5 @@
-//! An ETSI M2M application or SCL as seen from outside: it sends primitives as HTTP requests
-//! (docs/standard/bindings.md) over one persistent connection.
+//! A black-box ETSI M2M application or SCL, which sends primitives as HTTP requests (docs/standard/bindings.md) over
+//! one persistent connection.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ pub struct Reply {
 }
 
 impl Reply {
-    /// Returns the first header of this name, in any case.
+    /// Returns the first header with this name, ignoring case.
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.iter().find(|(n, _)| n.eq_ignore_ascii_case(name)).map(|(_, value)| value.as_str())
     }
@@ -25,13 +25,13 @@ impl Reply {
     /// Returns the body as text.
     ///
     /// # Panics
-    /// It is not UTF-8, which every representation must be.
+    /// The body is not UTF-8, which every representation must be.
     pub fn text(&self) -> &str {
         std::str::from_utf8(&self.body).expect("a representation is UTF-8")
     }
 }
 
-/// A device. Its requests go to the first of its edges that accepts a connection.
+/// A device, which sends its requests to one of its edges at a time; see `switch_edge`.
 #[derive(Debug)]
 pub struct Device {
     edges: Vec<String>,
@@ -59,8 +59,8 @@ impl Device {
         }
     }
 
-    /// Sets the time limit for a response. Default 30 s, longer than any deadline of the edge, so that a missing
-    /// response means that the product hangs.
+    /// Sets the response timeout. Default 30 s, longer than any deadline of the edge, so that a missing response means
+    /// that the product hangs.
     #[must_use]
     pub fn with_timeout(mut self, timeout: Duration) -> Device {
         self.timeout = timeout;
@@ -81,7 +81,7 @@ impl Device {
     /// CREATE: posts an XML representation.
     ///
     /// # Errors
-    /// No response; the request may have been carried out.
+    /// No response; the request may have been executed.
     pub async fn create(&mut self, path: &str, xml: &str) -> Result<Reply, Error> {
         self.request("POST", path, &[("content-type", "application/xml")], xml.as_bytes()).await
     }
@@ -97,7 +97,7 @@ impl Device {
     /// UPDATE with an XML representation.
     ///
     /// # Errors
-    /// No response; the request may have been carried out.
+    /// No response; the request may have been executed.
     pub async fn update(&mut self, path: &str, xml: &str) -> Result<Reply, Error> {
         self.request("PUT", path, &[("content-type", "application/xml")], xml.as_bytes()).await
     }
@@ -105,7 +105,7 @@ impl Device {
     /// DELETE.
     ///
     /// # Errors
-    /// No response; the request may have been carried out.
+    /// No response; the request may have been executed.
     pub async fn delete(&mut self, path: &str) -> Result<Reply, Error> {
         self.request("DELETE", path, &[], b"").await
     }
@@ -113,7 +113,7 @@ impl Device {
     /// Sends any request. Adds `From` unless `headers` have it, and always `Content-Length`.
     ///
     /// # Errors
-    /// No response; the request may have been carried out, unless the error is [`Error::Connect`].
+    /// No response; the request may have been executed, unless the error is [`Error::Connect`].
     pub async fn request(
         &mut self,
         method: &str,

@@ -1,8 +1,9 @@
-//! Faults of disks, power and clocks: syncs and writes of a running process below one folder fail or take long,
-//! unsynced data is lost, or the wall clock is wrong.
+//! Disk, power and clock faults for a running process: syncs and writes below one directory fail or stall, unsynced
+//! data is lost, or the wall clock is skewed.
 //!
-//! The process runs with a shim in C that is loaded before libc (`LD_PRELOAD`) and is compiled with the machine's C
-//! compiler. Process and test share a small file, so faults can begin and end while the process runs, and are counted.
+//! The process runs with a C shim that is loaded before libc (`LD_PRELOAD`) and compiled with the machine's C compiler.
+//! The process and the test share a small control file, through which faults are started, stopped and counted while the
+//! process runs.
 
 use std::collections::HashMap;
 use std::ffi::OsString;
@@ -42,15 +43,15 @@ pub enum Failure {
 /// Number of injected faults.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FaultCounts {
-    /// Syncs that ended in an error.
+    /// Number of failed syncs.
     pub syncs_failed: u64,
-    /// Writes that ended in an error.
+    /// Number of failed writes.
     pub writes_failed: u64,
-    /// Syncs that were delayed.
+    /// Number of delayed syncs.
     pub syncs_delayed: u64,
 }
 
-/// The disk below one folder, as seen by one process.
+/// The disk below one directory, as seen by one process.
 #[derive(Debug)]
 pub struct Disk {
     shim: PathBuf,
@@ -78,10 +79,10 @@ impl Disk {
         Ok(Disk { shim, folder: folder.to_owned(), path, control })
     }
 
-    /// Allows to cut the power of the process from its next start on: replaced data is kept until a sync.
+    /// Enables power cuts from the process's next start: overwritten data is saved until the next sync.
     ///
     /// # Errors
-    /// The folder beside the control file could not be created.
+    /// The directory next to the control file cannot be created.
     pub fn keep_replaced(&self) -> std::io::Result<()> {
         fs::create_dir_all(self.replaced_data_folder())?;
         self.put(KEEPS, 1);
@@ -94,9 +95,9 @@ impl Disk {
         name.into()
     }
 
-    /// Does to the files of a killed process what a power cut does: undoes all writes since the last sync. A real power
-    /// cut may spare some of them. File names stay as they are, because a journal preserves them. Returns the number of
-    /// lost writes.
+    /// Simulates a power cut on the files of a killed process by undoing all writes since the last sync. A real power
+    /// cut may spare some of those writes. File names are unchanged, because a file system journal preserves them.
+    /// Returns the number of lost writes.
     ///
     /// # Errors
     /// A file cannot be read or written.
@@ -116,7 +117,7 @@ impl Disk {
         Ok(lost_writes)
     }
 
-    /// Sets the error of the process's wall clock in seconds; negative: behind. Its monotonic clock stays right.
+    /// Sets the skew of the process's wall clock in seconds; negative: behind. The monotonic clock is unaffected.
     pub fn set_clock_ahead(&self, seconds: i64) {
         self.put(CLOCK_AHEAD_S, seconds.cast_unsigned());
     }
@@ -126,19 +127,19 @@ impl Disk {
         [("LD_PRELOAD", self.shim.clone().into()), ("BANYAN_DISK_CONTROL", self.path.clone().into())]
     }
 
-    /// Lets the next `count` syncs fail, or all of them with `u64::MAX`. Their data is in the page cache nevertheless.
+    /// Makes the next `count` syncs fail, or all of them with `u64::MAX`. Their data still reaches the page cache.
     pub fn fail_syncs(&self, failure: Failure, count: u64) {
         self.put(SYNC_FAILS, count);
         self.put(SYNC_ERRNO, failure.errno());
     }
 
-    /// Lets `spared` syncs succeed, and the one after them fail.
+    /// Lets `spared` syncs succeed, and makes the next one fail.
     pub fn fail_sync_after(&self, failure: Failure, spared: u64) {
         self.put(SYNCS_SPARED, spared);
         self.fail_syncs(failure, 1);
     }
 
-    /// Lets the next `count` writes fail, or all of them with `u64::MAX`; they write nothing.
+    /// Makes the next `count` writes fail without writing anything, or all of them with `u64::MAX`.
     pub fn fail_writes(&self, failure: Failure, count: u64) {
         self.put(WRITE_FAILS, count);
         self.put(WRITE_ERRNO, failure.errno());
@@ -149,7 +150,7 @@ impl Disk {
         self.put(SYNC_DELAY_MS, u64::try_from(delay.as_millis()).unwrap_or(u64::MAX));
     }
 
-    /// Ends all faults; delayed syncs continue.
+    /// Clears all disk faults, and releases delayed syncs.
     pub fn mend(&self) {
         for place in [SYNC_ERRNO, SYNC_FAILS, SYNCS_SPARED, WRITE_ERRNO, WRITE_FAILS, SYNC_DELAY_MS] {
             self.put(place, 0);
@@ -166,17 +167,17 @@ impl Disk {
     }
 
     fn put(&self, place: u64, value: u64) {
-        self.control.write_all_at(&value.to_ne_bytes(), 8 * place).expect("a file of ours can be written");
+        self.control.write_all_at(&value.to_ne_bytes(), 8 * place).expect("the control file can be written");
     }
 
     fn get(&self, place: u64) -> u64 {
         let mut value = [0; 8];
-        self.control.read_exact_at(&mut value, 8 * place).expect("a file of ours can be read");
+        self.control.read_exact_at(&mut value, 8 * place).expect("the control file can be read");
         u64::from_ne_bytes(value)
     }
 }
 
-/// Maps the regular files below a folder by the names that the shim uses: inode and time of birth.
+/// Indexes the regular files below a directory by the names that the shim uses: inode and creation time.
 fn by_birth(folder: &Path, files: &mut HashMap<String, PathBuf>) -> std::io::Result<()> {
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
@@ -194,17 +195,17 @@ fn by_birth(folder: &Path, files: &mut HashMap<String, PathBuf>) -> std::io::Res
     Ok(())
 }
 
-/// Undoes writes, the last one first. `record` is the shim's record: for each write its time, its position, its length,
-/// the previous size of the file, the number of replaced octets, and these octets.
+/// Undoes writes in reverse order. For each write, the shim's `record` has its time, position and length, the previous
+/// file size, the number of overwritten bytes, and those bytes.
 fn put_back(record: &[u8], file: &File) -> std::io::Result<u64> {
     let mut writes = Vec::new();
     let mut rest = record;
     while let Some((head, tail)) = rest.split_first_chunk::<40>() {
         let number = |at: usize| {
-            u64::from_ne_bytes(*head[8 * at..].first_chunk().expect("five numbers of eight octets"))
+            u64::from_ne_bytes(*head[8 * at..].first_chunk().expect("the header has five 8-byte numbers"))
         };
         let length = usize::try_from(number(4)).map_err(std::io::Error::other)?;
-        // The process was killed while it recorded this write, and has not carried it out.
+        // The process was killed while recording this write, before executing it.
         let Some((replaced, tail)) = tail.split_at_checked(length) else { break };
         writes.push((number(1), number(2), number(3), replaced));
         rest = tail;
@@ -255,7 +256,7 @@ fn compile_shim(work: &Path) -> Result<PathBuf, String> {
 mod tests {
     use super::*;
 
-    /// Returns a disk for fault injection and its folder; `None` if this machine does not support it.
+    /// Returns a disk for fault injection and its directory; `None` if this machine does not support it.
     fn disk(work: &Path) -> Option<(Disk, PathBuf)> {
         let folder = work.join("data");
         fs::create_dir(&folder).unwrap();
@@ -263,7 +264,7 @@ mod tests {
         Some((disk.ok()?, folder))
     }
 
-    /// Writes four octets into a file with a sync; returns true if that succeeded.
+    /// Writes four bytes to a file and syncs it; returns true on success.
     fn write(disk: &Disk, file: &Path) -> bool {
         let mut command = Command::new("dd");
         command.args(["if=/dev/zero", "bs=4", "count=1", "conv=fsync", "status=none"]);
@@ -272,12 +273,12 @@ mod tests {
     }
 
     #[test]
-    fn syncs_and_writes_below_one_folder_fail_as_often_as_they_shall() {
+    fn syncs_and_writes_below_one_directory_fail_as_often_as_configured() {
         let work = tempfile::tempdir().unwrap();
         let Some((disk, folder)) = disk(work.path()) else { return };
         let inside = folder.join("file");
         let outside = work.path().join("data.not");
-        assert!(write(&disk, &inside), "all is well");
+        assert!(write(&disk, &inside), "no fault is active");
         disk.fail_syncs(Failure::Device, 1);
         assert!(write(&disk, &outside), "elsewhere nothing fails");
         assert!(!write(&disk, &inside) && write(&disk, &inside), "once");
@@ -294,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn a_power_cut_takes_what_was_not_synced() {
+    fn a_power_cut_discards_unsynced_writes() {
         let work = tempfile::tempdir().unwrap();
         let Some((disk, folder)) = disk(work.path()) else { return };
         disk.keep_replaced().unwrap();
@@ -315,16 +316,16 @@ mod tests {
         write("longer", 6, false);
         write("ER", 10, false);
         assert_eq!(fs::read_to_string(&file).unwrap(), "SYncedlongER");
-        assert_eq!(disk.lose_unsynced().unwrap(), 2 + 6 + 2, "dd writes octet by octet");
+        assert_eq!(disk.lose_unsynced().unwrap(), 2 + 6 + 2, "dd writes byte by byte");
         assert_eq!(fs::read_to_string(&file).unwrap(), "synced");
         write("all", 3, false);
         write("!", 6, true);
-        assert_eq!(disk.lose_unsynced().unwrap(), 0, "a sync is for all that was written before it");
+        assert_eq!(disk.lose_unsynced().unwrap(), 0, "a sync covers all earlier writes");
         assert_eq!(fs::read_to_string(&file).unwrap(), "synall!");
     }
 
     #[test]
-    fn a_clock_is_wrong_for_one_process() {
+    fn clock_skew_affects_only_one_process() {
         let work = tempfile::tempdir().unwrap();
         let disk = match Disk::new(&work.path().join("data"), work.path()) {
             Ok(disk) => disk,

@@ -1,4 +1,4 @@
-//! Common part of the mock HTTP servers: a port of its own on the loopback interface, served until dropped.
+//! Common part of the mock HTTP servers: a loopback listener that serves until it is dropped.
 
 use std::convert::Infallible;
 use std::io::ErrorKind;
@@ -22,8 +22,7 @@ pub struct Server {
 }
 
 impl Server {
-    /// Listens on a port of the loopback interface that no recent server had. Answers every request with the result of
-    /// `answer`.
+    /// Listens on a loopback port that no recent server has used, and passes every request to the given handler.
     ///
     /// # Panics
     /// The loopback has no free port.
@@ -46,8 +45,8 @@ impl Server {
         F: Future<Output = Response<B>> + Send + 'static,
         B: Body<Data: Send, Error: std::error::Error + Send + Sync> + Send + 'static,
     {
-        // The kernel would soon give the port of a dropped server to the next one, and the cluster under test may still
-        // know the first one by that address.
+        // The kernel would soon reuse the port of a dropped server, whose address the cluster under test may still
+        // remember.
         let listener = loop {
             match TcpListener::bind((address, free_ports(1)[0])).await {
                 // Another test process was faster.
@@ -57,7 +56,7 @@ impl Server {
         };
         let authority = listener.local_addr().expect("a bound listener has an address").to_string();
         let task = tokio::spawn(async move {
-            // The connections end with this task.
+            // The connections close when this task is dropped.
             let mut connections = JoinSet::new();
             while let Ok((stream, _)) = listener.accept().await {
                 let answer = answer.clone();
@@ -66,7 +65,7 @@ impl Server {
                         let response = answer(request);
                         async move { Ok::<_, Infallible>(response.await) }
                     });
-                    // A client that disconnects does not matter here.
+                    // Client disconnects are harmless here.
                     let _ = Builder::new(TokioExecutor::new())
                         .serve_connection(TokioIo::new(stream), service)
                         .await;

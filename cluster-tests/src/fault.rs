@@ -1,26 +1,26 @@
-//! Signals to a process, by its id.
+//! Sends signals to a process by its id.
 
 use rustix::process::{self, Pid};
 
 /// A signal used by the tests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Signal {
-    /// Ends the process at once.
+    /// SIGKILL: terminates the process immediately.
     Kill,
-    /// Asks the process to stop in order.
+    /// SIGTERM: requests a graceful shutdown.
     Terminate,
-    /// Freezes the process: its sockets stay open, and it does not respond.
+    /// SIGSTOP: freezes the process. Its sockets stay open, but it does not respond.
     Stop,
-    /// Lets a frozen process continue.
+    /// SIGCONT: resumes a frozen process.
     Continue,
-    /// Ends the process like a failed assertion in C, with a core dump if that is enabled.
+    /// SIGABRT: terminates the process like a failed C assertion, with a core dump if those are enabled.
     Abort,
 }
 
-/// Sends a signal to a process that this program started.
+/// Sends a signal to a child process.
 ///
 /// # Errors
-/// The process is gone.
+/// The process has exited.
 pub fn send(pid: u32, signal: Signal) -> std::io::Result<()> {
     let signal = match signal {
         Signal::Kill => process::Signal::KILL,

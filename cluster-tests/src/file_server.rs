@@ -1,4 +1,4 @@
-//! A file server for devices: it has firmware for them, counts how often they fetch it, and keeps what they upload.
+//! A file server for devices, which serves firmware, counts downloads, and stores uploads.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,9 +15,9 @@ use crate::fake::Server;
 #[derive(Debug, Default)]
 struct State {
     files: BTreeMap<String, Bytes>,
-    /// Number of complete answers by path.
+    /// Number of successful downloads by path.
     fetch_counts: BTreeMap<String, usize>,
-    /// The only accepted Authorization header; `None`: everybody has access.
+    /// The only accepted Authorization header; `None`: no authentication.
     login: Option<String>,
 }
 
@@ -40,7 +40,7 @@ impl FileServer {
         FileServer { server, state }
     }
 
-    /// Refuses requests without this user and password from now on.
+    /// Rejects subsequent requests that lack this user and password.
     pub fn protect(&self, user: &str, password: &str) {
         let login = BASE64_STANDARD.encode(format!("{user}:{password}"));
         self.state.lock().login = Some(format!("Basic {login}"));
@@ -56,7 +56,7 @@ impl FileServer {
         self.state.lock().files.insert(path.to_owned(), content.to_owned().into());
     }
 
-    /// Returns a file, also an uploaded one.
+    /// Returns a file, which may be an uploaded one.
     pub fn file(&self, path: &str) -> Option<Bytes> {
         self.state.lock().files.get(path).cloned()
     }

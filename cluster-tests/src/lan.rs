@@ -1,9 +1,10 @@
 //! A network for a cluster: every member is in its own network namespace, all are connected by one bridge, and the
 //! traffic between any two members can be dropped, in one direction or both.
 //!
-//! Dropped traffic is sent to an unused link-layer address, as if a switch had forgotten the member: no side gets an
-//! error, and connections stay open and wait. A member can also have a bad link, which loses some incoming packets, and
-//! delays and reorders some outgoing ones. Implemented with `ip` and `tc` (iproute2) and `nft` (nftables), as root.
+//! Dropped traffic is sent to an unused link-layer address, as if a switch had forgotten the member: neither side gets
+//! an error, and connections stay open and stall. A member can also have a degraded link, which loses some incoming
+//! packets, and delays and reorders some outgoing ones. Implemented with `ip` and `tc` (iproute2) and `nft` (nftables),
+//! as root.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -17,13 +18,14 @@ use crate::network::{NOBODY, PREFIX, ip, output, remove_orphans};
 
 /// Name of a member's interface in its namespace.
 const OWN: &str = "eth0";
-/// Rate of delayed packets on a bad link: each counts as at least 4,000 octets, so they leave at intervals of 32 ms.
+/// Rate limit for delayed packets on a degraded link: each counts as at least 4,000 bytes, so they leave at intervals
+/// of 32 ms.
 const SLOW: [&str; 10] = ["htb", "rate", "1mbit", "burst", "1", "cburst", "1", "mpu", "4000", "quantum"];
 
-/// Number of addresses for guests. The places have the addresses below them.
+/// Number of guest addresses. The hosts use the addresses below them.
 pub const GUEST_ADDRESSES: usize = 200;
 
-/// The bridge and its places. Dropping this value removes them.
+/// The bridge and its hosts (`places`), each a network namespace. Dropping this value removes them.
 #[derive(Debug)]
 pub struct Lan {
     bridge: String,
@@ -52,10 +54,10 @@ impl Drop for Guest<'_> {
 }
 
 impl Lan {
-    /// Creates a bridge that is reachable from this machine, with this number of places.
+    /// Creates a bridge with this number of hosts, reachable from this machine.
     ///
     /// # Errors
-    /// This machine does not support it; the reason.
+    /// This machine does not support network namespaces.
     pub fn new(places: usize) -> Result<Lan, String> {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
@@ -89,17 +91,17 @@ impl Lan {
         Ok(lan)
     }
 
-    /// Returns the number of places.
+    /// Returns the number of hosts.
     pub fn len(&self) -> usize {
         self.places.len()
     }
 
-    /// Returns true if there are no places.
+    /// Returns true if there are no hosts.
     pub fn is_empty(&self) -> bool {
         self.places.is_empty()
     }
 
-    /// Returns the address of a place.
+    /// Returns the address of a host.
     pub fn address(&self, place: usize) -> String {
         format!("{}.{}", self.network, place + 1)
     }
@@ -117,10 +119,11 @@ impl Lan {
     pub fn guest(&self, number: usize) -> Result<Guest<'_>, String> {
         let address = format!("{}.{}", self.network, 253 - number % GUEST_ADDRESSES);
         ip(&["addr", "add", &format!("{address}/32"), "dev", &self.bridge])?;
-        Ok(Guest { lan: self, address: address.parse().expect("four numbers are an address") })
+        Ok(Guest { lan: self, address: address.parse().expect("a valid IPv4 address") })
     }
 
-    /// Returns a command that runs a program at a place. The started process is the program itself.
+    /// Returns a command that runs a binary on a host. `ip` execs the binary, so the child process is the binary
+    /// itself.
     pub fn command(&self, place: usize, program: &Path) -> Command {
         let mut command = Command::new("ip");
         command.args(["netns", "exec", &self.places[place]]).arg(program);
@@ -136,11 +139,11 @@ impl Lan {
             let place = &self.places[from];
             let address = self.address(to);
             let neighbour = ["neigh", "replace", &address, "lladdr", NOBODY, "dev", OWN, "nud", "permanent"];
-            ip(&[&["-n", place], &neighbour[..]].concat()).expect("a neighbour is replaced");
+            ip(&[&["-n", place], &neighbour[..]].concat()).expect("the neighbor entry can be replaced");
         }
     }
 
-    /// Drops all traffic between the two groups of places.
+    /// Drops all traffic between the two groups of hosts.
     ///
     /// # Panics
     /// `ip` fails.
@@ -151,11 +154,11 @@ impl Lan {
         }
     }
 
-    /// Gives a place a bad link: `loss_percent` of the incoming packets are lost, and `delay_percent` of the outgoing
-    /// ones are delayed and overtaken by the others.
+    /// Degrades a host's link: `loss_percent` of the incoming packets are lost, and `delay_percent` of the outgoing
+    /// packets are delayed and overtaken by the others.
     ///
     /// # Errors
-    /// This machine does not support it; the reason.
+    /// This machine does not support traffic control or nftables.
     pub fn make_bad(&self, place: usize, loss_percent: u8, delay_percent: u8) -> Result<(), String> {
         if !self.bad_places.lock().insert(place) {
             return Ok(());
@@ -183,20 +186,20 @@ impl Lan {
         output(Command::new("ip").args(["netns", "exec", name, "nft", &rules])).map(drop)
     }
 
-    /// Ends all losses and repairs all bad links.
+    /// Heals all partitions and repairs all degraded links.
     ///
     /// # Panics
     /// `ip` fails.
     pub fn mend(&self) {
         for place in std::mem::take(&mut *self.bad_places.lock()) {
             let name = &self.places[place];
-            // If the set-up of a bad link failed, only a part of this exists.
+            // If setting up the degraded link failed, only some of its rules exist.
             let _ = output(Command::new("tc").args(["-n", name, "qdisc", "del", "dev", OWN, "root"]));
             let _ = output(Command::new("ip").args(["netns", "exec", name, "nft", "delete table inet line"]));
         }
         for (from, to) in std::mem::take(&mut *self.dropped_routes.lock()) {
             ip(&["-n", &self.places[from], "neigh", "del", &self.address(to), "dev", OWN])
-                .expect("a neighbour goes");
+                .expect("the neighbor entry can be deleted");
         }
     }
 }
@@ -206,7 +209,7 @@ impl Drop for Lan {
         // Interfaces disappear with their namespaces, or a moment later. Some may not have been created.
         for name in &self.places {
             if let Err(why) = ip(&["netns", "del", name]) {
-                eprintln!("a network namespace stays behind: {why}");
+                eprintln!("failed to remove a network namespace: {why}");
             }
         }
         let _ = ip(&["link", "del", &self.bridge]);
@@ -218,13 +221,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_one_place_sends_to_another_is_lost_in_one_direction_until_it_is_mended() {
+    fn traffic_between_hosts_is_dropped_in_one_direction_until_repaired() {
         let lan = match Lan::new(3) {
             Ok(lan) => lan,
             Err(why) => return banyan_testkit::skip::report("namespaces", why),
         };
-        // No program listens: a reachable member refuses at once, and an unreachable one does not answer. The answer
-        // needs the other direction, so both must work.
+        // Nothing listens on the port: a reachable host resets the connection immediately, and an unreachable one does
+        // not respond. The reset travels in the other direction, so both directions must work.
         let reaches = |from: usize, to: usize| {
             let connect = format!("exec 3<>/dev/tcp/{}/7", lan.address(to));
             let mut command = lan.command(from, Path::new("timeout"));
@@ -242,12 +245,12 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_line_is_slow_and_mended() {
+    fn a_degraded_link_is_slow_until_repaired() {
         let lan = match Lan::new(2) {
             Ok(lan) => lan,
             Err(why) => return banyan_testkit::skip::report("namespaces", why),
         };
-        // Connects to a port without a listener: each time one packet there and one back.
+        // Connects to a closed port, which takes one packet in each direction.
         let measure = || {
             let connect = format!("for i in $(seq 40); do (exec 3<>/dev/tcp/{}/7); done", lan.address(1));
             let start = std::time::Instant::now();
@@ -261,7 +264,7 @@ mod tests {
         let bad = measure();
         lan.mend();
         let mended = measure();
-        assert!(bad > std::time::Duration::from_secs(1), "40 answers, 32 ms each: {bad:?}, before {good:?}");
+        assert!(bad > std::time::Duration::from_secs(1), "40 responses, 32 ms each: {bad:?}, before {good:?}");
         assert!(mended < bad / 2, "{mended:?}");
     }
 }

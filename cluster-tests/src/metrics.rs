@@ -13,7 +13,7 @@ impl Metrics {
     /// Reads the metrics from `admin` (address and port).
     ///
     /// # Errors
-    /// No response, or another status than 200.
+    /// No response, or a status other than 200.
     pub async fn read(admin: &str) -> Result<Metrics, Error> {
         let within = Duration::from_secs(2);
         let mut connection = Connection::open(admin, within).await?;
@@ -22,7 +22,7 @@ impl Metrics {
             .await
             .map_err(|_| Error::TimedOut(within))??;
         if answer.status != 200 {
-            return Err(Error::Malformed("/metrics did not answer 200"));
+            return Err(Error::Malformed("/metrics did not return 200"));
         }
         Ok(Metrics::parse(&String::from_utf8_lossy(answer.body)))
     }

@@ -1,29 +1,29 @@
-//! A network namespace behind a link that can be cut. It has two veth pairs: one represents the WAN, which a test cuts
-//! and repairs; the other the local LAN, over which the test always reaches the programs in the namespace.
+//! A network namespace behind a link that can be cut. The namespace has two veth pairs: a WAN, which a test cuts and
+//! repairs, and a LAN, over which the test can always reach the processes in the namespace.
 //!
-//! Implemented with `ip` (iproute2), as root. Names and addresses contain the process id and are removed with this
-//! value; leftovers of a killed process are removed by the next one.
+//! Implemented with `ip` (iproute2), as root. Names and addresses are derived from the process id and are removed on
+//! drop. The next process removes the leftovers of a killed one.
 
 use std::process::{Command, Output};
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// Prefix of our namespaces: `banyan-<process>-<number>`.
+/// Prefix of the test namespaces: `banyan-<process>-<number>`.
 pub(crate) const PREFIX: &str = "banyan-";
 /// Addresses are from 198.18.0.0/15, which is reserved for network tests; each namespace has eight of them.
 const PLACES: u32 = 1 << 14;
 /// An unused link-layer address.
 pub(crate) const NOBODY: &str = "02:00:00:00:00:01";
 
-/// The way in which a link is cut.
+/// How a link is cut.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cut {
-    /// The interface in the namespace is down: programs there get errors, the other side does not.
+    /// The interface in the namespace is down: processes there get errors, but the other side does not.
     Down,
     /// All traffic is lost in both directions, without an error.
     Silent,
 }
 
-/// The namespace. Dropping it removes it; programs that still run there lose their network.
+/// A network namespace. Dropping this value removes it, and processes that still run there lose their network.
 #[derive(Debug)]
 pub struct Place {
     name: String,
@@ -37,7 +37,7 @@ impl Place {
     /// Creates a namespace with both links up.
     ///
     /// # Errors
-    /// This machine does not support it; the reason.
+    /// This machine does not support network namespaces.
     pub fn new() -> Result<Place, String> {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
@@ -60,17 +60,18 @@ impl Place {
         Ok(place)
     }
 
-    /// Returns this machine's address on the WAN, where programs in the namespace find servers.
+    /// Returns this machine's WAN address, at which processes in the namespace reach servers.
     pub fn wan_address(&self) -> String {
         self.address(1)
     }
 
-    /// Returns the namespace's address on its LAN, where a test finds servers in the namespace.
+    /// Returns the namespace's LAN address, at which a test reaches servers in the namespace.
     pub fn lan_address(&self) -> String {
         self.address(6)
     }
 
-    /// Returns a command that runs a program in the namespace. The started process is the program itself.
+    /// Returns a command that runs a binary in the namespace. `ip` execs the binary, so the child process is the binary
+    /// itself.
     pub fn command(&self, program: &std::path::Path) -> Command {
         let mut command = Command::new("ip");
         command.args(["netns", "exec", &self.name]).arg(program);
@@ -80,11 +81,11 @@ impl Place {
     /// Cuts the WAN.
     ///
     /// # Panics
-    /// It is cut already, or `ip` fails.
+    /// The WAN is already cut, or `ip` fails.
     pub fn cut(&mut self, cut: Cut) {
-        assert_eq!(self.cut.replace(cut), None, "the link is cut already");
+        assert_eq!(self.cut.replace(cut), None, "the link is already cut");
         match cut {
-            Cut::Down => self.inside(&["link", "set", "wan", "down"]).expect("a link goes down"),
+            Cut::Down => self.inside(&["link", "set", "wan", "down"]).expect("the link can be set down"),
             Cut::Silent => {
                 // Frames to an unused address: every receiver drops them.
                 let to = |at| [self.address(at), NOBODY.to_owned()];
@@ -92,8 +93,8 @@ impl Place {
                     ["neigh", "replace", &to, "lladdr", &nobody, "dev", dev, "nud", "permanent"]
                         .map(str::to_owned)
                 };
-                run(&neighbour(&self.outside[0], to(2))).expect("a neighbour is replaced");
-                self.run_inside(&neighbour("wan", to(1))).expect("a neighbour is replaced");
+                run(&neighbour(&self.outside[0], to(2))).expect("the neighbor entry can be replaced");
+                self.run_inside(&neighbour("wan", to(1))).expect("the neighbor entry can be replaced");
             }
         }
     }
@@ -101,13 +102,13 @@ impl Place {
     /// Repairs the WAN.
     ///
     /// # Panics
-    /// It is not cut, or `ip` fails.
+    /// The WAN is not cut, or `ip` fails.
     pub fn mend(&mut self) {
         match self.cut.take().expect("the link is cut") {
-            Cut::Down => self.inside(&["link", "set", "wan", "up"]).expect("a link comes up"),
+            Cut::Down => self.inside(&["link", "set", "wan", "up"]).expect("the link can be set up"),
             Cut::Silent => {
-                ip(&["neigh", "del", &self.address(2), "dev", &self.outside[0]]).expect("a neighbour goes");
-                self.inside(&["neigh", "del", &self.address(1), "dev", "wan"]).expect("a neighbour goes");
+                ip(&["neigh", "del", &self.address(2), "dev", &self.outside[0]]).expect("the neighbor entry can be deleted");
+                self.inside(&["neigh", "del", &self.address(1), "dev", "wan"]).expect("the neighbor entry can be deleted");
             }
         }
     }
@@ -129,17 +130,17 @@ impl Place {
 
 impl Drop for Place {
     fn drop(&mut self) {
-        // Interfaces survive a namespace in which a program still runs. Some may not have been created.
+        // Interfaces outlive a deleted namespace while a process still runs in it. Some may not have been created.
         for name in &self.outside {
             let _ = ip(&["link", "del", name]);
         }
         if let Err(why) = ip(&["netns", "del", &self.name]) {
-            eprintln!("a network namespace stays behind: {why}");
+            eprintln!("failed to remove a network namespace: {why}");
         }
     }
 }
 
-/// Removes the namespaces of processes that have ended, together with their interfaces.
+/// Removes the namespaces of processes that have exited, together with their interfaces.
 pub(crate) fn remove_orphans() -> Result<(), String> {
     let namespaces = ip(&["netns", "list"])?;
     for name in namespaces.lines().filter_map(|line| line.split_whitespace().next()) {
@@ -174,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_place_is_reached_until_its_link_is_cut_and_again_when_it_is_mended() {
+    fn the_wan_is_reachable_until_it_is_cut_and_again_after_repair() {
         let mut place = match Place::new() {
             Ok(place) => place,
             Err(why) => return banyan_testkit::skip::report("namespaces", why),
@@ -193,10 +194,10 @@ mod tests {
             assert!(!reaches(&place), "{cut:?}");
             place.mend();
         }
-        assert!(reaches(&place), "mended");
+        assert!(reaches(&place), "after the repair");
         let name = place.name.clone();
         drop(place);
-        // The namespace of another test may begin with the same letters.
+        // Compare whole names, because another test's namespace may have the same prefix.
         let namespaces = ip(&["netns", "list"]).expect("namespaces");
         let is_left = namespaces.lines().any(|line| line.split_whitespace().next() == Some(&name));
         assert!(!is_left, "nothing is left behind: {namespaces}");

@@ -1,4 +1,4 @@
-//! An application that speaks oneM2M over HTTP. It shares no code with the product.
+//! A oneM2M application over HTTP, which shares no code with the product.
 
 use std::time::Duration;
 
@@ -6,13 +6,13 @@ use serde_json::Value as Json;
 
 use crate::http::{Connection, Error};
 
-/// Time within which a connection has to open.
+/// Connect timeout.
 const CONNECT_WITHIN: Duration = Duration::from_secs(5);
 
 /// A response.
 #[derive(Debug)]
 pub struct Response {
-    /// The status of HTTP.
+    /// The HTTP status.
     pub status: u16,
     /// The response status code; 0 if there is none.
     pub code: u16,
@@ -23,7 +23,7 @@ pub struct Response {
 }
 
 impl Response {
-    /// Returns the body; null if it is no JSON.
+    /// Returns the body; null if it is not valid JSON.
     pub fn content(&self) -> Json {
         serde_json::from_str(&self.text).unwrap_or_default()
     }
@@ -31,7 +31,7 @@ impl Response {
     /// Returns the body of a response that must have this code.
     ///
     /// # Panics
-    /// It has another one.
+    /// The response has a different code.
     #[track_caller]
     pub fn expect(self, code: u16) -> Json {
         assert_eq!(self.code, code, "{}", self.text);
@@ -39,7 +39,7 @@ impl Response {
     }
 }
 
-/// A client of release 3 with one connection to an edge.
+/// A release 3 client with one connection to an edge.
 pub struct Application {
     edge: String,
     headers: String,
@@ -52,7 +52,7 @@ impl Application {
         Application::with_headers(edge, format!("X-M2M-Origin: {origin}\r\nX-M2M-RI: 1\r\nX-M2M-RVI: 3\r\n"))
     }
 
-    /// Creates a client that sends these lines with each request, and no others.
+    /// Creates a client that sends only these header lines with each request.
     pub fn with_headers(edge: &str, headers: String) -> Application {
         Application { edge: edge.to_owned(), headers, connection: None }
     }
@@ -60,7 +60,7 @@ impl Application {
     /// Creates a resource of the type with this number.
     ///
     /// # Errors
-    /// No answer came.
+    /// No response.
     pub async fn create(&mut self, parent: &str, number: u32, resource: &Json) -> Result<Response, Error> {
         self.send(
             "POST",
@@ -74,15 +74,15 @@ impl Application {
     /// Reads a resource.
     ///
     /// # Errors
-    /// No answer came.
+    /// No response.
     pub async fn retrieve(&mut self, address: &str) -> Result<Response, Error> {
         self.send("GET", address, "", "").await
     }
 
-    /// Sends a request with further header lines. `address` has no slash before it.
+    /// Sends a request with additional header lines. `address` has no leading slash.
     ///
     /// # Errors
-    /// No answer came.
+    /// No response.
     pub async fn send(
         &mut self,
         method: &str,

@@ -1,7 +1,7 @@
 //! Records requests and their responses, to be compared with the stored state afterwards.
 //!
 //! Every write has a unique content: `w<writer>-<sequence>-<random>`. The SCL names the instances, so a write that was
-//! carried out twice appears as two instances with the same content.
+//! executed twice appears as two instances with the same content.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -34,7 +34,7 @@ pub enum Answer {
 pub struct Write {
     /// Position among the writer's writes, from 0.
     pub sequence: u64,
-    /// Its content.
+    /// The written content.
     pub content: String,
     /// Time of the request.
     pub sent_at: Instant,
@@ -44,7 +44,7 @@ pub struct Write {
     pub answer: Answer,
 }
 
-/// A writer that creates contentInstances one after the other, waiting for each response.
+/// A writer that creates contentInstances sequentially, waiting for each response.
 #[derive(Debug)]
 pub struct Writer<R> {
     number: u64,
@@ -60,8 +60,8 @@ impl<R: Rng> Writer<R> {
         Writer { number, device, collection: collection.to_owned(), rng, history: Vec::new() }
     }
 
-    /// Sends one write and records it. If the outcome is unknown, it switches to the next edge and waits for `pause`,
-    /// so that a cluster without a leader is not flooded.
+    /// Sends one write and records it. If the outcome is unknown, the writer switches to the next edge and waits for
+    /// `pause`, so that it does not flood a cluster without a leader.
     pub async fn write(&mut self, pause: Duration) -> &Write {
         let sequence = self.history.len() as u64;
         let content = format!("w{}-{sequence}-{:016x}", self.number, self.rng.next_u64());
@@ -77,7 +77,7 @@ impl<R: Rng> Writer<R> {
         &self.history[self.history.len() - 1]
     }
 
-    /// Writes until `stop` is set, with a pause of `rest` after each response, and returns its writes in order. `pause`
+    /// Writes until `stop` is set, sleeping for `rest` after each response, and returns the writes in order. `pause` is
     /// as in [`Writer::write`].
     pub async fn write_until(mut self, stop: Arc<AtomicBool>, pause: Duration, rest: Duration) -> Vec<Write> {
         while !stop.load(Ordering::Relaxed) {
@@ -137,18 +137,18 @@ pub fn judge(reply: &Result<crate::device::Reply, Error>) -> Answer {
     }
 }
 
-/// Returns the outcome that an HTTP status stands for, or a CoAP code written as one.
+/// Returns the outcome for an HTTP status, or for a CoAP code written as one.
 pub fn judge_status(status: u16) -> Answer {
     match status {
         200..300 => Answer::Acknowledged,
-        // The request may still be carried out.
+        // The request may still be executed.
         408 => Answer::Unknown("status 408".to_owned()),
         400..500 => Answer::Refused(status),
         _ => Answer::Unknown(format!("status {status}")),
     }
 }
 
-/// Returns the longest time without a success that includes `moment` or begins within three seconds after it.
+/// Returns the longest gap between successful writes that includes `moment` or starts within three seconds after it.
 pub fn gap_at(histories: &[Vec<Write>], moment: Instant) -> Duration {
     gap_near(&acknowledgements(histories), moment)
 }

@@ -1,8 +1,8 @@
 //! Definitions shared by the power-cut test and its writer: the journal, and the expected log and state of a group.
 //!
-//! The writer uses a store folder on a file system that is going to lose its power. It journals each step on another
-//! file system before it calls the store, and each acknowledgement when it arrives. The journal does not need contents:
-//! an entry follows from its group, index and stamp, and a whole state from its group and version.
+//! The writer uses a store directory on a file system that is about to lose power. On a different file system, it
+//! journals each operation before calling the store, and each acknowledgement when it arrives. The journal needs no
+//! contents: an entry is derived from its group, index and stamp, and a whole state from its group and version.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -37,7 +37,7 @@ pub fn config() -> Config {
     }
 }
 
-/// A step on a group's log.
+/// An operation on a group's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
     /// Entries `first..first + count`, all with this stamp.
@@ -60,9 +60,9 @@ pub enum Step {
 /// A line of the journal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Line {
-    /// The group is about to make its next step on the log.
+    /// The group is about to perform its next log operation.
     Log(u64, Step),
-    /// This number of the group's steps on the log are on disk.
+    /// This number of the group's log operations are on disk.
     Logged(u64, u64),
     /// The group's state is about to get this version, by a commit or an import.
     State(u64, u64),
@@ -232,7 +232,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_of_the_journal_is_read_as_it_was_written() {
+    fn journal_lines_round_trip() {
         for line in [
             Line::Log(1, Step::Append { first: 2, count: 3, stamp: u64::MAX }),
             Line::Log(1, Step::Truncate(None)),
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_tells_its_stamp_and_notices_damage() {
+    fn an_entry_yields_its_stamp_unless_it_is_damaged() {
         let bytes = entry(1, 2, 3);
         assert_eq!(stamp_of(1, 2, &bytes), Some(3));
         assert_eq!(stamp_of(1, 3, &bytes), None);

@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 
 use crate::fault::{self, Signal};
 
-/// Interval of checks while waiting for a condition.
+/// Polling interval while waiting for a condition.
 pub const POLL: Duration = Duration::from_millis(10);
 
-/// A running child process. Dropping it kills it with SIGKILL and waits until it has ended.
+/// A running child process. Dropping this value kills the process with SIGKILL and waits until it has exited.
 #[derive(Debug)]
 pub struct Process {
     name: String,
@@ -23,7 +23,7 @@ impl Process {
     /// killed process cannot delete them.
     ///
     /// # Errors
-    /// The log cannot be opened or the program cannot be started.
+    /// The log cannot be opened or the process cannot be started.
     pub fn start(name: &str, mut command: Command, logs: &Path) -> std::io::Result<Process> {
         let log = logs.join(format!("{name}.log"));
         let out = File::options().create(true).append(true).open(&log)?;
@@ -37,12 +37,12 @@ impl Process {
         self.child.id()
     }
 
-    /// Returns the name under which it was started.
+    /// Returns the name under which the process was started.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Returns everything that it has written, over all starts under this name.
+    /// Returns the process's output, over all starts under this name.
     pub fn log(&self) -> String {
         std::fs::read_to_string(&self.log).unwrap_or_else(|e| format!("(no log {}: {e})", self.log.display()))
     }
@@ -50,12 +50,12 @@ impl Process {
     /// Sends a signal.
     ///
     /// # Errors
-    /// The process is gone.
+    /// The process has exited.
     pub fn signal(&self, signal: Signal) -> std::io::Result<()> {
         fault::send(self.id(), signal)
     }
 
-    /// Kills the process with SIGKILL and waits until it has ended.
+    /// Kills the process with SIGKILL and waits until it has exited.
     ///
     /// # Errors
     /// Waiting fails.
@@ -64,7 +64,7 @@ impl Process {
         self.child.wait()
     }
 
-    /// Returns the exit status if the process has ended.
+    /// Returns the exit status if the process has exited.
     ///
     /// # Errors
     /// Waiting fails.
@@ -72,10 +72,10 @@ impl Process {
         self.child.try_wait()
     }
 
-    /// Waits until the process has ended.
+    /// Waits until the process has exited.
     ///
     /// # Errors
-    /// It is still running after `within`.
+    /// The process is still running after `within`.
     pub fn wait(&mut self, within: Duration) -> std::io::Result<ExitStatus> {
         let until = Instant::now() + within;
         loop {
@@ -83,7 +83,7 @@ impl Process {
                 return Ok(status);
             }
             if Instant::now() > until {
-                return Err(std::io::Error::other(format!("{} still runs after {within:?}", self.name)));
+                return Err(std::io::Error::other(format!("{} is still running after {within:?}", self.name)));
             }
             std::thread::sleep(POLL);
         }
@@ -92,7 +92,7 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // Both fail only if the process has already ended.
+        // Both fail only if the process has already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
@@ -101,7 +101,7 @@ impl Drop for Process {
 /// Returns the CPU time that a process has used, over all threads, user and system.
 ///
 /// # Errors
-/// The process has ended.
+/// The process has exited.
 pub fn cpu_time(pid: u32) -> std::io::Result<Duration> {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
     // The name is in brackets and may contain blanks; utime and stime are fields 14 and 15.
@@ -118,7 +118,7 @@ pub fn cpu_time(pid: u32) -> std::io::Result<Duration> {
 /// Returns the resident memory of a process in bytes.
 ///
 /// # Errors
-/// The process has ended.
+/// The process has exited.
 pub fn resident_bytes(pid: u32) -> std::io::Result<u64> {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
     status

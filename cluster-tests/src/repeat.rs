@@ -1,11 +1,11 @@
-//! Seeds: all random choices of a test depend on one number, and a failure prints it with the command that repeats the
-//! test.
+//! Seeds: all random choices of a test depend on one number. A failure prints that number with the command that
+//! reproduces the test.
 
 use banyan_testkit::form;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
-/// The seed of a test or run; if it is dropped by a panic, it prints the command that repeats the run.
+/// The seed of a test or run. If it is dropped during a panic, it prints the command that reproduces the run.
 #[derive(Debug)]
 pub struct Seed {
     command: String,
@@ -29,12 +29,12 @@ impl Seed {
         Seed { command, value }
     }
 
-    /// Creates a seed with this value, and the command that repeats its run.
+    /// Creates a seed with this value and the command that reproduces its run.
     pub fn new(value: u64, command: String) -> Seed {
         Seed { command, value }
     }
 
-    /// Returns the command that repeats the run.
+    /// Returns the command that reproduces the run.
     pub fn command(&self) -> &str {
         &self.command
     }
@@ -48,7 +48,7 @@ impl Seed {
 impl Drop for Seed {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            eprintln!("\nseed {}; repeat: {}", self.value, self.command);
+            eprintln!("\nseed {}; to reproduce: {}", self.value, self.command);
         }
     }
 }
@@ -61,7 +61,7 @@ impl Drop for Seed {
 pub fn value_of(variable: &str, short: u64) -> u64 {
     match std::env::var(variable) {
         Ok(text) => {
-            text.replace('_', "").parse().unwrap_or_else(|_| panic!("{variable} is a number, not {text:?}"))
+            text.replace('_', "").parse().unwrap_or_else(|_| panic!("{variable}: expected a number, got {text:?}"))
         }
         Err(_) => short,
     }

@@ -1,10 +1,10 @@
-//! A small disk that a test can fill. Needs root.
+//! A small disk that a test can fill. Requires root.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// A small in-memory file system mounted at a folder, which a test can fill. Dropping it unmounts it.
+/// A small tmpfs mounted on a directory, which a test can fill. Dropping this value unmounts it.
 #[derive(Debug)]
 pub struct SmallDisk {
     folder: PathBuf,
@@ -14,7 +14,7 @@ impl SmallDisk {
     /// Mounts a file system of this size at `folder`, which is created.
     ///
     /// # Errors
-    /// This machine does not support it; the reason.
+    /// The directory cannot be created, or this machine does not permit the mount.
     pub fn new(folder: &Path, bytes: u64) -> Result<SmallDisk, String> {
         fs::create_dir_all(folder).map_err(|error| format!("{}: {error}", folder.display()))?;
         let size = format!("size={bytes}");
@@ -22,13 +22,13 @@ impl SmallDisk {
         Ok(SmallDisk { folder: folder.to_owned() })
     }
 
-    /// Fills it until only `bytes` are free, or as far as possible.
+    /// Fills the disk until only `bytes` are free, or as far as possible.
     ///
     /// # Panics
-    /// Writing fails for another reason than a full disk.
+    /// Writing fails for a reason other than a full disk.
     pub fn fill_until(&self, bytes: u64) {
         let mut filler =
-            File::options().append(true).create(true).open(self.filler()).expect("a file can be made");
+            File::options().append(true).create(true).open(self.filler()).expect("the filler file can be created");
         let block = [0x5a; 64 << 10];
         while self.free_bytes() > bytes {
             match std::io::Write::write_all(&mut filler, &block) {
@@ -43,7 +43,7 @@ impl SmallDisk {
     /// # Panics
     /// The file cannot be removed.
     pub fn free_space(&self) {
-        fs::remove_file(self.filler()).expect("a file of ours can be removed");
+        fs::remove_file(self.filler()).expect("the filler file can be removed");
     }
 
     fn filler(&self) -> PathBuf {
@@ -62,9 +62,9 @@ impl SmallDisk {
 
 impl Drop for SmallDisk {
     fn drop(&mut self) {
-        // Lazily, because a process may still be ending in it.
+        // Unmount lazily, because an exiting process may still use the file system.
         if let Err(why) = run(Command::new("umount").arg("-l").arg(&self.folder)) {
-            eprintln!("a mount stays behind: {why}");
+            eprintln!("failed to unmount the test file system: {why}");
         }
     }
 }

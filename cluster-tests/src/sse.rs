@@ -37,7 +37,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> EventStream<S> {
     /// Sends a complete HTTP request and waits for the head of the response.
     ///
     /// # Errors
-    /// The connection ended, or the response is not HTTP/1.1.
+    /// The connection closed, or the response is not HTTP/1.1.
     pub async fn open(mut stream: S, request: &[u8]) -> io::Result<EventStream<S>> {
         stream.write_all(request).await?;
         stream.flush().await?;

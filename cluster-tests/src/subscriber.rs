@@ -1,4 +1,4 @@
-//! A subscriber: an HTTP server that records every notify, and can answer slowly or with errors.
+//! A subscriber: an HTTP server that records every notification, and can respond slowly or with errors.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -19,10 +19,10 @@ use crate::fake::Server;
 /// Maximum number of recorded notifications; a test that receives more is wrong.
 const NOTIFICATIONS_MAX: usize = 1_000_000;
 
-/// A received notify.
+/// A received notification.
 #[derive(Clone, Debug)]
 pub struct Notification {
-    /// Time at which its last octet was read.
+    /// Time at which the last byte was read.
     pub at: Instant,
     /// Path of the request.
     pub path: String,
@@ -89,7 +89,7 @@ pub struct Subscriber {
 }
 
 impl Subscriber {
-    /// Listens on a free port of the loopback interface and answers 204 at once.
+    /// Listens on a free port of the loopback interface and responds with 204 immediately.
     ///
     /// # Panics
     /// The loopback has no free port.
@@ -112,7 +112,7 @@ impl Subscriber {
         Subscriber { server, state }
     }
 
-    /// Returns the address at which it listens.
+    /// Returns the address at which the subscriber listens.
     pub fn address(&self) -> SocketAddr {
         self.server.authority.parse().expect("the address of a bound socket")
     }
@@ -127,7 +127,7 @@ impl Subscriber {
         self.state.behaviour.lock().delay = delay;
     }
 
-    /// Answers with this status from now on.
+    /// Responds with this status from now on.
     pub fn answer_with(&self, status: u16) {
         self.state.behaviour.lock().status = status;
     }
@@ -140,7 +140,7 @@ impl Subscriber {
     /// Waits until the received notifications satisfy `enough`.
     ///
     /// # Errors
-    /// The notifications received before the time limit.
+    /// The wait times out. The error contains the notifications received so far.
     pub async fn wait(
         &self,
         path: &str,
@@ -167,7 +167,7 @@ async fn record(request: Request<Incoming>, state: Arc<State>) -> Response<Empty
     let traceparent = traceparent.unwrap_or_default().to_owned();
     let body = match request.into_body().collect().await {
         Ok(body) => String::from_utf8_lossy(&body.to_bytes()).into_owned(),
-        // The sender gave up, so the notify was not delivered.
+        // The sender aborted the request, so the notification was not delivered.
         Err(_) => return status(StatusCode::BAD_REQUEST),
     };
     let at = Instant::now();
@@ -206,7 +206,7 @@ mod tests {
     use crate::device::Device;
 
     #[tokio::test]
-    async fn a_notify_is_recorded_with_its_decoded_representation() {
+    async fn a_notification_is_recorded_with_its_decoded_representation() {
         let subscriber = Subscriber::start().await;
         let xml = r#"<m2m:contentInstances xmlns:m2m="http://uri.etsi.org/m2m"><m2m:contentInstanceCollection><m2m:contentInstance><m2m:content><m2m:textContent>a</m2m:textContent></m2m:content></m2m:contentInstance><m2m:contentInstance><m2m:content><m2m:binaryContent>Yg==</m2m:binaryContent></m2m:content></m2m:contentInstance></m2m:contentInstanceCollection></m2m:contentInstances>"#;
         let notify = format!(

@@ -1,5 +1,5 @@
-//! Injects faults into its own cluster for a given time, and reports whether every guarantee held. `cargo chaos
-//! --help`.
+//! The chaos runner: starts a cluster, injects faults for a given time, and reports whether every guarantee held. See
+//! `cargo chaos --help`.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -11,32 +11,32 @@ use cluster_tests::binaries::{self, Binaries};
 use cluster_tests::chaos::{CORRUPTING_RELAY, Fault, Options, Report, run, undetected_corruptions};
 use cluster_tests::repeat::Seed;
 
-/// Time limit for catching a planted bug, in total and per round.
+/// Timeout for catching a planted bug, and the duration of each round.
 const PLANTED: (Duration, Duration) = (Duration::from_secs(600), Duration::from_secs(15));
 
-/// Run a cluster of four nodes and two edges on this machine under load while processes, disks, clocks and network
-/// links fail. Prints the operations, faults, checks and violations; fails if there was a violation.
+/// Run a local cluster of four nodes and two edges under load while injecting process, disk, clock and network faults.
+/// Prints the operations, faults, checks and violations, and fails if there was a violation.
 #[derive(Parser)]
 struct Arguments {
     /// Duration of the run in seconds.
     #[arg(long, default_value_t = 60)]
     seconds: u64,
-    /// Duration of a round in seconds: then all faults are repaired, everything is checked, and the next round starts
-    /// with new subtrees.
+    /// Duration of a round in seconds. After each round, all faults are repaired and all invariants are checked. The
+    /// next round uses new subtrees.
     #[arg(long, default_value_t = 60)]
     round_seconds: u64,
-    /// Seed for the choice and time of the faults (default: random; it is printed).
+    /// Seed that determines the faults and their timing (default: a random seed, which is printed).
     #[arg(long)]
     seed: Option<u64>,
-    /// Kinds of faults, separated by commas (default: all).
+    /// Comma-separated kinds of faults to inject (default: all).
     #[arg(long, value_enum, value_delimiter = ',', value_name = "KINDS")]
     faults: Vec<Fault>,
-    /// Folder with the programs `banyan` and `banyan-edge` (default: build them, as for the tests).
+    /// Directory with the binaries `banyan` and `banyan-edge` (default: build them, as for the tests).
     #[arg(long)]
     programs: Option<PathBuf>,
-    /// Plant this bug in the nodes, or with `all` one bug after the other, and fail if it is not caught. The programs
-    /// must be built with debug assertions, as for the tests. `corrupting-relay` puts a faulty relay between the clients
-    /// and the edges instead.
+    /// Plant this bug in the nodes, and fail if no checker catches it; `all` plants each bug in turn. The binaries must
+    /// be built with debug assertions, as for the tests. `corrupting-relay` instead puts a faulty relay between the
+    /// clients and the edges.
     #[arg(long, value_name = "BUG", value_parser = parse_planted)]
     planted: Option<PlantedBugs>,
 }
@@ -50,7 +50,7 @@ fn parse_planted(text: &str) -> Result<PlantedBugs, String> {
         return Ok(PlantedBugs(names));
     }
     let name = names.iter().find(|name| **name == text);
-    name.map(|name| PlantedBugs(vec![name])).ok_or_else(|| format!("there are all, {}", names.join(", ")))
+    name.map(|name| PlantedBugs(vec![name])).ok_or_else(|| format!("expected one of: all, {}", names.join(", ")))
 }
 
 #[tokio::main]
@@ -77,7 +77,7 @@ impl Arguments {
         }
     }
 
-    /// Returns the options that repeat this run, besides length and seed.
+    /// Returns the options that reproduce this run, apart from the durations and the seed.
     fn further_options(&self) -> String {
         let names =
             self.faults.iter().filter_map(|fault| Some(fault.to_possible_value()?.get_name().to_owned()));
@@ -105,7 +105,7 @@ async fn keeps_promises(binaries: &Binaries, arguments: &Arguments, seed: u64) -
     report.violations.is_empty()
 }
 
-/// Runs with each bug until a checker detects it, and prints which one did.
+/// Runs with each bug until a checker detects it, and prints the checker's name.
 async fn catches(binaries: &Binaries, bugs: &[&'static str], arguments: &Arguments, seed: u64) -> bool {
     let mut lines = Vec::new();
     let mut all = true;

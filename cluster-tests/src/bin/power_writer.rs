@@ -1,6 +1,6 @@
-//! Writes to a store folder until it is stopped, and journals every acknowledgement: see `cluster_tests::power_cut`.
+//! Writes to a store directory until it is stopped, and journals every acknowledgement: see `cluster_tests::power_cut`.
 //!
-//! `power_writer <folder> <journal> <seed>`
+//! `power_writer <directory> <journal> <seed>`
 
 use std::collections::{BTreeMap, VecDeque};
 use std::error::Error;
@@ -23,13 +23,13 @@ type Failure = Box<dyn Error + Send + Sync>;
 
 /// Maximum number of appends of one group that wait for the disk.
 const APPENDS_MAX: usize = 16;
-/// Number of entries after which a group applies and purges, so that the folder stays small.
+/// Number of entries after which a group applies and purges, so that the directory stays small.
 const ENTRIES_MAX: u64 = 1_500;
 
 fn main() -> Result<(), Failure> {
     let mut arguments = std::env::args().skip(1);
-    let mut next = |what: &str| arguments.next().ok_or(format!("argument missing: {what}"));
-    let folder = next("folder")?;
+    let mut next = |what: &str| arguments.next().ok_or(format!("missing argument: {what}"));
+    let folder = next("directory")?;
     let journal = next("journal")?;
     let seed = next("seed")?.parse::<u64>()?;
     let store = Store::open(Path::new(&folder), config())?;
@@ -43,7 +43,7 @@ fn main() -> Result<(), Failure> {
                 scope.spawn(move || Driver::new(store, group, journal, rng)?.drive())
             })
             .collect();
-        // A driver only ends if it fails.
+        // A driver returns only if it fails.
         groups.into_iter().try_for_each(|group| group.join().map_err(|_| "a driver panicked")?)
     })
 }
@@ -65,7 +65,7 @@ struct Driver {
     journal: Arc<Journal>,
     rng: StdRng,
     runtime: tokio::runtime::Runtime,
-    /// Number of steps on the log, and a channel for the acknowledged ones.
+    /// Number of log operations so far. `acknowledgements` carries the numbers of the acknowledged ones.
     steps: u64,
     acknowledgements: (Sender<u64>, Receiver<u64>),
     /// Appends in flight: the step and the last index.
@@ -77,7 +77,7 @@ struct Driver {
     changes: u64,
     /// Exports that can be imported: version and file.
     exports: VecDeque<(u64, PathBuf)>,
-    /// Number of exports made, which gives each its own file name.
+    /// Number of exports so far, used for unique file names.
     copies: u64,
 }
 
@@ -147,7 +147,7 @@ impl Driver {
         self.log.bounds().last.unwrap_or(0)
     }
 
-    /// Journals the next step on the log and returns its number.
+    /// Journals the next log operation and returns its number.
     fn step(&mut self, step: Step) -> u64 {
         self.journal.write(&Line::Log(self.group, step));
         self.steps += 1;
@@ -163,7 +163,7 @@ impl Driver {
                 self.acknowledgements.1.try_recv().ok()
             };
             match acknowledged_step {
-                Some(0) => return Err("an append was refused".into()),
+                Some(0) => return Err("an append failed".into()),
                 Some(acknowledged_step) => {
                     while let Some((_, last)) =
                         self.appends.pop_front_if(|(step, _)| *step <= acknowledged_step)
@@ -191,7 +191,7 @@ impl Driver {
             if result.is_ok() {
                 journal.write(&Line::Logged(group, step));
             }
-            // The driver may have ended.
+            // The driver may have exited.
             let _ = sender.send(if result.is_ok() { step } else { 0 });
         });
     }
@@ -220,7 +220,7 @@ impl Driver {
         // Drop earlier acknowledgements: they refer to entries that have been truncated.
         while let Ok(step) = self.acknowledgements.1.try_recv() {
             if step == 0 {
-                return Err("an append was refused".into());
+                return Err("an append failed".into());
             }
         }
         Ok(())
@@ -241,7 +241,7 @@ impl Driver {
         Ok(())
     }
 
-    /// Checks that the state is correct before the cut, too.
+    /// Checks that the state is also correct before the power cut.
     fn compare(&self) -> Result<(), Failure> {
         let (from, to) = range(self.group);
         let mut stored = BTreeMap::new();
@@ -255,19 +255,19 @@ impl Driver {
         }
         let differs = |key: &&Vec<u8>| stored.get(*key) != expected.get(*key);
         let keys: Vec<_> = stored.keys().chain(expected.keys()).filter(differs).collect();
-        let key = keys.first().expect("what differs differs somewhere");
+        let key = keys.first().expect("unequal maps differ in at least one key");
         let exists = self.state.view().get(key)?.is_some();
         let group = self.group;
         let applied = self.applied;
         let in_scan = stored.contains_key(*key);
         Err(format!(
-            "group {group}, version {applied}: {} keys differ, the first {}; there in a scan: {in_scan}, by itself: {exists}",
+            "group {group}, version {applied}: {} keys differ, first {}; found by scan: {in_scan}, found by get: {exists}",
             keys.len(),
             key.escape_ascii()
         ))?
     }
 
-    /// Purges the log, only up to the durable state.
+    /// Purges the log. `up_to` must not exceed the durable state.
     fn purge(&mut self, up_to: u64) {
         if up_to > 0 {
             self.step(Step::Purge(up_to));
@@ -304,7 +304,7 @@ impl Driver {
         Ok(())
     }
 
-    /// Imports an exported state: an earlier one, or a later one after an import went back.
+    /// Imports an exported state, which may be older than the current one, or newer if a previous import rolled back.
     fn import(&mut self) -> Result<(), Failure> {
         if self.exports.is_empty() {
             return Ok(());
@@ -319,7 +319,8 @@ impl Driver {
         self.journal.write(&Line::Durable(self.group, self.changes));
         self.applied = version;
         if self.rng.random_bool(0.5) {
-            // Like a replica that received a snapshot: the log continues after it, wherever it ended.
+            // Like a replica that received a snapshot: the log continues after the snapshot, regardless of its last
+            // index.
             self.purge(version);
             self.committed = self.committed.max(version);
         } else {

@@ -1,4 +1,4 @@
-//! The faults, injected one at a time or two at once, and repaired after a moment.
+//! The faults, injected one or two at a time and repaired after a short delay.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -14,68 +14,69 @@ use crate::disk;
 use crate::fault::Signal;
 use crate::lan::Lan;
 
-/// Time limit for a node that was asked to stop: it hands over its leaderships first.
+/// Timeout for a node's graceful shutdown, which includes transferring its leaderships.
 const LEAVES_WITHIN: Duration = Duration::from_secs(20);
-/// Maximum error of a clock, ahead or behind: more than the 15 minutes for which the reply table remembers a session.
+/// Maximum clock skew in either direction: more than the 15 minutes for which the reply table remembers a session.
 const CLOCK_WRONG_S: i64 = 40 * 60;
-/// Number of times that a split or merge is requested again while the directory is unavailable.
+/// Number of retries of a split or merge while the metadata group is unavailable.
 const RESHAPE_RETRIES: usize = 6;
 
 /// A kind of fault. Each kind is injected once, in an order that depends on the seed, before any is repeated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 pub enum Fault {
-    /// Any node is killed.
+    /// A random node is killed.
     KillNode,
-    /// The leader of a register is killed.
+    /// The leader of a shard under load is killed.
     KillLeader,
-    /// The leader of a register is frozen.
+    /// The leader of a shard under load is frozen.
     FreezeLeader,
-    /// There is no majority for some time, and one node returns that still believes to be the leader.
+    /// A leader is frozen and another node is killed, so the quorum is lost for a while. The frozen node resumes as a
+    /// stale leader.
     FreezeLeaderKillNode,
     /// All nodes are killed.
     KillAllNodes,
     /// An edge is killed.
     KillEdge,
-    /// An edge is frozen: its connections stay open, and it acts on old requests when it continues.
+    /// An edge is frozen: its connections stay open, and it processes stale requests when it resumes.
     FreezeEdge,
     /// A node exits because one sync fails.
     FailSync,
-    /// A node exits because there is no space for a write.
+    /// A node exits because its disk is full.
     FullDisk,
     /// Syncs are slow on all nodes.
     SlowDisks,
     /// A leader's disk hangs, and the leader is killed in that state.
     SilentDisk,
-    /// A leader loses power, and with it all data that it had not synced.
+    /// A leader loses power, and with it all unsynced data.
     CutPower,
     /// All nodes lose power while their syncs are slow.
     CutAllPower,
-    /// A leader's wall clock jumps by minutes, ahead or back, and stays wrong.
+    /// A leader's wall clock jumps forward or backward by minutes, and stays skewed.
     ClockJump,
-    /// Every node is restarted in order, one after the other, while disks are slow, clocks jump and network links are
-    /// bad.
+    /// The nodes are restarted gracefully, one at a time, while disks are slow, clocks jump and network links are
+    /// degraded.
     RollingRestart,
     /// A node is drained, so that shards move during the next faults.
     DrainNode,
-    /// A shard is split, and the split goes on during the next faults.
+    /// A shard is split, and the split continues during the next faults.
     SplitShard,
-    /// A shard goes into the one below it during the next faults; its replicas may have to move first.
+    /// A shard is merged into the preceding shard during the next faults; its replicas may have to move first.
     MergeShards,
-    /// The leader is cut off from all other nodes, but not from the edges: it must notice that by itself.
+    /// The leader is partitioned from all other nodes, but not from the edges, and must detect that on its own.
     PartLeader,
-    /// Messages from the leader to other nodes arrive, messages to the leader are lost.
+    /// Messages from the leader to other nodes arrive, but their messages to the leader are lost.
     DeafLeader,
-    /// Messages to the leader arrive, messages from it to other nodes are lost.
+    /// Messages to the leader arrive, but its messages to other nodes are lost.
     MuteLeader,
     /// The network is split into two halves with two nodes and an edge each.
     Halves,
-    /// Only one node can communicate with all others.
+    /// The nodes are partitioned from each other, except for one node that can reach all of them.
     Bridge,
     /// An edge and the leader cannot communicate.
     PartEdge,
-    /// One edge reaches only one node, the other edge all.
+    /// One edge can reach only one node, while the other edge can reach all of them.
     LonelyEdge,
-    /// Some packets to nodes and edges are lost, and some from them are delayed and reordered.
+    /// Some packets to nodes and edges are lost, and some packets from them are delayed and reordered.
     BadLines,
 }
 
@@ -146,18 +147,18 @@ impl Faults {
             self.queue.shuffle(&mut self.rng);
         }
         self.pause(200..800).await;
-        let fault = self.queue.pop().expect("there are faults");
-        let leader = cluster.leader(paths.choose(&mut self.rng).expect("there are paths")).await;
+        let fault = self.queue.pop().expect("at least one kind of fault is enabled");
+        let leader = cluster.leader(paths.choose(&mut self.rng).expect("the round has at least one path")).await;
         let other = (leader + self.rng.random_range(1..cluster.len())) % cluster.len();
         let start = Instant::now();
         self.break_and_mend(fault, cluster, leader, other).await;
         cluster.start_all();
         cluster.wait_ready().await;
-        eprintln!("{fault:?} (node-{leader} led), all ready after {:.1?}", start.elapsed());
+        eprintln!("{fault:?} (leader was node-{leader}), all ready after {:.1?}", start.elapsed());
         *self.counts.entry(fault).or_default() += 1;
     }
 
-    /// Sets all clocks right again, which makes them jump once more.
+    /// Removes the skew from all clocks, which makes them jump once more.
     pub(super) fn end_round(&mut self, cluster: &Cluster) {
         (0..cluster.len()).for_each(|node| cluster.disk(node).set_clock_ahead(0));
     }
@@ -197,7 +198,7 @@ impl Faults {
             Fault::FreezeEdge => {
                 let edge = self.rng.random_range(0..cluster.edges().len());
                 cluster.signal_edge(edge, Signal::Stop);
-                // Often longer than clients wait, so that they continue at the other edge.
+                // Often longer than the client timeout, so that clients fail over to the other edge.
                 self.pause(2_000..8_000).await;
                 cluster.signal_edge(edge, Signal::Continue);
             }
@@ -232,7 +233,7 @@ impl Faults {
                 self.pause(100..1_000).await;
                 let lost_writes = cluster.cut_power(&all);
                 all.iter().for_each(|&node| cluster.disk(node).mend());
-                eprintln!("{lost_writes} writes were not synced and are lost");
+                eprintln!("the power cut discarded {lost_writes} unsynced writes");
             }
             Fault::ClockJump => {
                 self.set_clock(cluster, leader);
@@ -256,11 +257,11 @@ impl Faults {
                 self.pause(0..1_000).await;
             }
             Fault::BadLines => {
-                let lan = self.lan.clone().expect("lines are of a network");
+                let lan = self.lan.clone().expect("link faults are enabled only with a LAN");
                 for place in 0..lan.len() {
                     let loss_percent = self.rng.random_range(0..8);
                     let delay_percent = self.rng.random_range(0..40);
-                    lan.make_bad(place, loss_percent, delay_percent).expect("it was tried before");
+                    lan.make_bad(place, loss_percent, delay_percent).expect("traffic control worked at startup");
                 }
                 self.pause(2_000..5_000).await;
                 lan.mend();
@@ -272,7 +273,7 @@ impl Faults {
             | Fault::Bridge
             | Fault::PartEdge
             | Fault::LonelyEdge => {
-                let lan = self.lan.clone().expect("partitions are of a network");
+                let lan = self.lan.clone().expect("partitions are enabled only with a LAN");
                 partition(&lan, cluster.len(), fault, leader, other);
                 self.pause(1_000..4_000).await;
                 lan.mend();
@@ -280,10 +281,10 @@ impl Faults {
         }
     }
 
-    /// Asks to split or merge a shard. That is refused while the shard moves, for example.
+    /// Requests a shard split or merge. The request may be rejected, for example while the shard is moving.
     async fn reshape(&mut self, cluster: &Cluster, what: &str) {
         let directory = cluster.directory().await.expect("the nodes are ready");
-        // The first shard has none below it to be merged into.
+        // The first shard has no preceding shard to be merged into.
         let skipped = usize::from(what == "merge" && directory.shards.len() > 1);
         let shard = directory.shards[skipped..].choose(&mut self.rng).expect("there are shards");
         let number = shard.shard.to_string();
@@ -291,7 +292,7 @@ impl Faults {
         let words = ["shard", what, &number, "--wait-s", "0"];
         let mut result = cluster.ctl(&words, node).await;
         for attempt in 1..=RESHAPE_RETRIES {
-            // The directory may be electing a leader.
+            // The metadata group may be electing a leader.
             if !result.as_ref().is_err_and(|why| why.contains("unavailable")) {
                 break;
             }
@@ -300,12 +301,12 @@ impl Faults {
         }
         match result {
             Ok(done) => eprint!("{done}"),
-            Err(why) => eprintln!("shard {number} is left as it is: {}", why.trim()),
+            Err(why) => eprintln!("cannot {what} shard {number}: {}", why.trim()),
         }
     }
 
-    /// Restarts all nodes in turn. While a node is away, another one has a different fault, but there is always a
-    /// majority.
+    /// Restarts all nodes in turn. While a node is down, another node suffers a different fault, but a quorum always
+    /// remains.
     async fn restart_all(&mut self, cluster: &mut Cluster) {
         let mut nodes: Vec<usize> = (0..cluster.len()).collect();
         nodes.shuffle(&mut self.rng);
@@ -316,7 +317,7 @@ impl Faults {
                 1 => self.set_clock(cluster, other),
                 _ => {
                     if let Some(lan) = self.lan.as_ref().filter(|_| self.kinds.contains(&Fault::BadLines)) {
-                        lan.make_bad(other, 3, 30).expect("it was tried before");
+                        lan.make_bad(other, 3, 30).expect("traffic control worked at startup");
                     }
                 }
             }
@@ -346,7 +347,7 @@ impl Faults {
     }
 }
 
-/// Blocks traffic between members according to the fault. Places are those of the nodes, then of the edges.
+/// Blocks traffic between members according to the fault. The LAN's hosts are the nodes, followed by the edges.
 fn partition(lan: &Lan, nodes: usize, fault: Fault, leader: usize, other: usize) {
     let others: Vec<usize> = (0..nodes).filter(|node| *node != leader).collect();
     match fault {
@@ -368,7 +369,8 @@ fn partition(lan: &Lan, nodes: usize, fault: Fault, leader: usize, other: usize)
     }
 }
 
-/// Sends a command to any node until the directory's leader has accepted it: there may be an election at this moment.
+/// Retries a `ctl` command on each node in turn until the metadata group's leader accepts it, because an election may
+/// be in progress.
 async fn ask(cluster: &Cluster, words: &[&str]) {
     let mut refusals = Vec::new();
     for round in 0..20 {

@@ -1,5 +1,5 @@
-//! Every protocol as writer, reader and subscriber. A feed is a container with one writer; each writing protocol has its
-//! own feed, and every reading and subscribing protocol follows all of them.
+//! Exercises every protocol as writer, reader and subscriber. A feed is a container with one writer. Each writing
+//! protocol has its own feed, and every reading and subscribing protocol follows all feeds.
 
 mod clients;
 mod relay;
@@ -174,7 +174,7 @@ async fn create_feed(context: &RoundContext<'_>, protocol: Protocol) -> (Feed, V
     (feed, history)
 }
 
-/// The writer of a feed. It never sends a value again.
+/// The writer of a feed, which never resends a value.
 struct Writer {
     feed: Feed,
     client: Client,
@@ -296,7 +296,8 @@ async fn check_deliveries(
     let checker = kind.checker();
     for writer in writers {
         let verdict = loop {
-            // In this order, every delivered value is among the stored ones, even if a write was applied late.
+            // Reading in this order ensures that every delivered value is among the stored ones, even if a write was
+            // applied late.
             let subscriptions = subscribers.subscriptions(kind, &writer.feed, subscriber);
             let stored = writer.stored(run).await;
             let check = |subscription| deliveries::check(&writer.history, &stored, subscription);
@@ -311,7 +312,7 @@ async fn check_deliveries(
             };
             if Instant::now() > until {
                 break Err(format!(
-                    "{} values from {} on were never delivered",
+                    "{} values starting at {} were never delivered",
                     outstanding.len(),
                     outstanding[0]
                 ));
@@ -326,7 +327,7 @@ async fn check_deliveries(
     }
 }
 
-/// Returns the first lines of a list of violations, and the number of the others.
+/// Returns the first lines of a list of violations, followed by the number of omitted lines.
 fn shorten(violations: String) -> String {
     let lines: Vec<&str> = violations.lines().collect();
     if lines.len() <= LINES_SHOWN {

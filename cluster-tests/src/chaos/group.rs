@@ -1,5 +1,5 @@
-//! A group of containers in several subtrees that is written through membersContent: each member must have each
-//! instance once and in order.
+//! A group of containers in several subtrees, written through membersContent. Each member must store each instance
+//! exactly once and in order.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -54,7 +54,7 @@ impl Group {
 
     pub(super) async fn end(self, run: &mut Run<'_>) {
         let (histories, tally) = self.writer.await.expect("a writer does not panic");
-        run.report.count("instance of a group", tally);
+        run.report.count("group instance create", tally);
         for (member, history) in self.members.iter().zip(histories) {
             let collection = format!("{member}/contentInstances");
             let stored =
@@ -62,7 +62,7 @@ impl Group {
             let verdict = instances::check(&[history], &stored).map_err(|what| format!("{member}: {what}"));
             if let Some(summary) = run.judge("group", verdict) {
                 run.report.count_checked(
-                    "instances of members there once",
+                    "group member instances stored exactly once",
                     summary.acknowledged + summary.unknown_there,
                 );
             }
@@ -70,7 +70,7 @@ impl Group {
     }
 }
 
-/// Writes until it is told to stop. Returns the outcome of each write at each member.
+/// Writes until `stop` is set. Returns the outcome of each write for each member.
 async fn write(
     mut device: Device,
     content: String,
@@ -97,7 +97,7 @@ async fn write(
             let answer = match codes.get(member) {
                 Some(&"STATUS_CREATED") => Answer::Acknowledged,
                 Some(code) => Answer::Unknown((*code).to_owned()),
-                None => Answer::Unknown("no answer of its own".to_owned()),
+                None => Answer::Unknown("no status for this member".to_owned()),
             };
             history.push(Write { sequence, content: text.clone(), sent_at, answered_at, answer });
         }

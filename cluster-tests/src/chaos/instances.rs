@@ -1,5 +1,5 @@
-//! A container with several writers and a subscriber. It keeps either all instances or only a few. The content that a
-//! small container held over time is known from the notifications, which must be complete.
+//! A container with several writers and a subscriber, which keeps either all instances or only a few. The history of a
+//! small container is reconstructed from the notifications, which must be complete.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,12 +15,12 @@ use crate::oracle::{Answer, Writer, Writers, stored, stored_within};
 use crate::subscriber::{Notification, Subscriber};
 
 const WRITERS: u64 = 2;
-/// Pause between two writes of a writer: at the end, one response returns all instances of a round.
+/// Delay between a writer's writes, which keeps all instances of a round small enough for one response.
 const REST: Duration = Duration::from_millis(40);
 /// Interval at which a small container is read.
 const LOOK: Duration = Duration::from_millis(150);
-/// Time limit after the last fault of a round until the subscriber has received everything: after a failure, a contact
-/// is not notified for a while.
+/// Timeout, after the last fault of a round, for the subscriber to receive everything. Notifications to a contact back
+/// off after a failure.
 const NOTIFIED_WITHIN: Duration = Duration::from_secs(60);
 
 /// The container with its writers.
@@ -69,7 +69,7 @@ impl Instances {
                         tally.add(&Answer::Acknowledged);
                     }
                     Err(why) => {
-                        // Keep the beginning of the reason: the rest contains the time.
+                        // Keep only the start of the reason, because the rest contains a timestamp.
                         let why = why.chars().take(40).collect();
                         tally.add(&Answer::Unknown(why));
                         device.switch_edge();
@@ -86,17 +86,17 @@ impl Instances {
     pub(super) async fn end(self, run: &mut Run<'_>, subscriber: &Subscriber) {
         let histories = self.writers.end().await;
         run.report.count(
-            if self.instances_max.is_some() { "instance of few" } else { "instance of all" },
+            if self.instances_max.is_some() { "create with eviction" } else { "create without eviction" },
             Tally::of(&histories),
         );
-        let (mut listings, tally) = self.reader.await.expect("who looks does not panic");
+        let (mut listings, tally) = self.reader.await.expect("the reader does not panic");
         if self.instances_max.is_some() {
-            run.report.count("look at few", tally);
+            run.report.count("listing with eviction", tally);
         }
         let mut device = run.cluster.device(&self.application);
         let first_listing = stored_within(&mut device, &self.collection, SERVES_WITHIN).await;
         let mut listing = first_listing.clone();
-        // A write without an answer may still be carried out, and be notified after the listing.
+        // A write without a response may still be applied, and be notified after the listing.
         let notifies = loop {
             let notifies = notified(subscriber, self.name, listing.last()).await;
             let next_listing = stored_within(&mut device, &self.collection, SERVES_WITHIN).await;
@@ -108,12 +108,12 @@ impl Instances {
         let order = notifications::order(&notifies);
 
         let Some(instances_max) = self.instances_max else {
-            // Already the first listing must have all that was acknowledged.
+            // Even the first listing must contain every acknowledged write.
             let verdict = instances::check(&histories, &first_listing)
                 .and_then(|_| instances::check(&histories, &listing));
             if let Some(summary) = run.judge("instances", verdict) {
                 run.report.count_checked(
-                    "instances there once and in order",
+                    "instances stored exactly once and in order",
                     summary.acknowledged + summary.unknown_there,
                 );
             }
@@ -130,9 +130,9 @@ impl Instances {
                 .count_checked("instances notified in order", summary.acknowledged + summary.unknown_there);
         }
         listings.push(listing);
-        let instances_max = usize::try_from(instances_max).expect("few");
+        let instances_max = usize::try_from(instances_max).expect("the limit fits in usize");
         if run.judge("eviction", eviction::check(&order, &listings, instances_max)).is_some() {
-            run.report.count_checked("looks at a container without a gap", listings.len());
+            run.report.count_checked("container listings without a gap", listings.len());
         }
     }
 }

@@ -47,8 +47,8 @@ impl Registers {
         Registers { paths, clients }
     }
 
-    /// Waits for the clients, which were told to stop. Returns the history, extended by a read and a write of every
-    /// register through every edge.
+    /// Waits for the stopping clients. Returns their history, extended by a read and a write of every register through
+    /// every edge.
     pub(super) async fn end(self, cluster: &Cluster, start: Instant, report: &mut Report) -> Vec<Operation> {
         let mut history = Vec::new();
         let mut add = |client: Client| {
@@ -66,7 +66,7 @@ impl Registers {
                 for write in [false, true, false] {
                     while !client.operate(register, write).await {
                         let waited = repaired_at.elapsed();
-                        assert!(waited < SERVES_WITHIN, "{register} is not served after {waited:?}");
+                        assert!(waited < SERVES_WITHIN, "{register} is still unavailable after {waited:?}");
                         tokio::time::sleep(Duration::from_millis(50)).await;
                     }
                 }
@@ -149,7 +149,7 @@ impl Client {
         let answer = judge(reply);
         if value.is_some() { &mut self.writes } else { &mut self.reads }.add(&answer);
         let acknowledged = answer == Answer::Acknowledged;
-        // A request that was refused or never sent had no effect.
+        // A request that was rejected or never sent had no effect.
         if matches!(answer, Answer::Refused(_)) || matches!(reply, Err(Error::Connect { .. })) {
             return false;
         }

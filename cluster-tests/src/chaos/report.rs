@@ -10,19 +10,19 @@ use crate::oracle::{Answer, Write};
 /// Maximum number of reasons shown for a kind of operation.
 const REASONS_SHOWN: usize = 3;
 
-/// Name of the operation that changes a right.
-pub(super) const RIGHT: &str = "change of a right";
+/// Name of the operation that updates an accessRight.
+pub(super) const RIGHT: &str = "accessRight update";
 
 /// Number of operations of one kind, by outcome.
 #[derive(Clone, Debug, Default)]
 pub struct Tally {
     /// All operations, including those that could not be sent.
     pub tried: u64,
-    /// Answered 2xx.
+    /// Operations with a 2xx response.
     pub acknowledged: u64,
-    /// Answered 4xx.
+    /// Operations with a 4xx response.
     pub refused: u64,
-    /// 408, 5xx or no response: the request may have been carried out.
+    /// Operations with 408, 5xx or no response, which may have been executed.
     pub unknown: u64,
     /// Reasons why operations were not acknowledged.
     pub reasons: BTreeMap<String, u64>,
@@ -73,7 +73,7 @@ impl Tally {
 pub struct Violation {
     /// Name of the checker that detected it.
     pub checker: String,
-    /// Description.
+    /// Description of the violation.
     pub what: String,
     /// Time since the start of the run.
     pub after: Duration,
@@ -92,11 +92,11 @@ pub struct Report {
     pub faults: BTreeMap<String, u64>,
     /// Number of items that each checker has compared.
     pub checked: BTreeMap<String, u64>,
-    /// Longest time from the last fault of a round until everything was served through every edge.
+    /// Longest time from the last fault of a round until every register was available through every edge.
     pub serves_after: Duration,
-    /// Resident memory, in the last round and at most: of the largest node, and of this program.
+    /// Resident memory of the largest node and of this process, each as (last round, peak).
     pub resident: [(u64, u64); 2],
-    /// Operations on registers in the last round, for tests that check whether a forged one would be detected.
+    /// Register operations of the last round, for tests that check that a forged operation would be detected.
     pub history: Vec<Operation>,
     /// Violations; empty if all guarantees held.
     pub violations: Vec<Violation>,
@@ -111,9 +111,9 @@ impl Report {
         *self.checked.entry(what.to_owned()).or_default() += count as u64;
     }
 
-    /// Fails if an operation was refused that should not be.
+    /// Fails if an operation was rejected unexpectedly.
     pub(super) fn check_refusals(&self) -> Result<(), String> {
-        // A change of a right is refused if the previous one was carried out without a response.
+        // An accessRight update is rejected if the previous update was applied but its response was lost.
         let refusals = self.operations.iter().filter(|(kind, tally)| tally.refused > 0 && *kind != RIGHT);
         let refusals: Vec<String> =
             refusals.map(|(kind, tally)| format!("{kind}: {:?}", tally.reasons)).collect();
@@ -128,11 +128,11 @@ impl fmt::Display for Report {
         writeln!(f, "{rounds} rounds in {:.0} s", took.as_secs_f64())?;
         writeln!(
             f,
-            "\n{:<26}{:>9}{:>14}{:>9}{:>9}",
-            "operations", "tried", "acknowledged", "refused", "unknown"
+            "\n{:<26}{:>9}{:>14}{:>10}{:>9}",
+            "operations", "attempted", "acknowledged", "rejected", "unknown"
         )?;
         for (kind, Tally { tried, acknowledged, refused, unknown, reasons }) in operations {
-            write!(f, "  {kind:<24}{tried:>9}{acknowledged:>14}{refused:>9}{unknown:>9}")?;
+            write!(f, "  {kind:<24}{tried:>9}{acknowledged:>14}{refused:>10}{unknown:>9}")?;
             let mut reasons: Vec<_> = reasons.iter().collect();
             reasons.sort_by_key(|(_, count)| std::cmp::Reverse(**count));
             for (at, (why, count)) in reasons.iter().take(REASONS_SHOWN).enumerate() {
@@ -148,11 +148,11 @@ impl fmt::Display for Report {
         for (what, count) in checked {
             writeln!(f, "  {what:<56}{count:>9}")?;
         }
-        writeln!(f, "\nserves everywhere at most {serves_after:.1?} after a round's last fault")?;
+        writeln!(f, "\navailable through every edge within {serves_after:.1?} of a round's last fault")?;
         let [(node, node_most), (this, this_most)] = resident.map(|(last, most)| (last >> 20, most >> 20));
         writeln!(
             f,
-            "memory: the largest node {node} MiB (at most {node_most}), this program {this} MiB ({this_most})"
+            "memory: largest node {node} MiB (peak {node_most}), chaos runner {this} MiB (peak {this_most})"
         )?;
         writeln!(f, "\nviolations: {}", violations.len())?;
         for Violation { checker, what, after } in violations {

@@ -1,5 +1,5 @@
-//! A right that is granted and revoked repeatedly, and a visitor that reads resources in other subtrees governed by it:
-//! a change must take effect everywhere within the lease of a right.
+//! A permission that is granted and revoked repeatedly, and a visitor that reads resources in other subtrees that the
+//! accessRight governs. Each change must take effect everywhere within the accessRight's lease.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -18,11 +18,11 @@ use crate::invariant::rights::{self, Change, ReadAttempt};
 use crate::oracle::{Answer, judge};
 
 const ROOMS: usize = 3;
-/// Lease of a right from another shard (`rights_lease_ms`).
+/// Lease of an accessRight that is cached from another shard (`rights_lease_ms`).
 const LEASE: Duration = Duration::from_millis(1_000);
 const REST: Duration = Duration::from_millis(30);
 
-/// The task that changes the right, and the tasks that test it.
+/// The task that updates the accessRight, and the tasks that test it.
 pub(super) struct Rights {
     keeper: JoinHandle<(Vec<Change>, Tally)>,
     visitors: Vec<JoinHandle<(Vec<ReadAttempt>, Tally)>>,
@@ -54,22 +54,22 @@ impl Rights {
     }
 
     pub(super) async fn end(self, run: &mut Run<'_>) {
-        let (changes, tally) = self.keeper.await.expect("a keeper does not panic");
+        let (changes, tally) = self.keeper.await.expect("the updating task does not panic");
         run.report.count(RIGHT, tally);
         let mut all_attempts = Vec::new();
         for visitor in self.visitors {
             let (attempts, tally) = visitor.await.expect("a visitor does not panic");
             all_attempts.extend(attempts);
-            run.report.count("read under that right", tally);
+            run.report.count("read under accessRight", tally);
         }
         if let Some(summary) = run.judge("rights", rights::check(&changes, &all_attempts, LEASE)) {
-            run.report.count_checked("readers shut out as they had to be", summary.shut_out);
-            run.report.count_checked("readers let in as they had to be", summary.let_in);
+            run.report.count_checked("reads correctly denied", summary.shut_out);
+            run.report.count_checked("reads correctly allowed", summary.let_in);
         }
     }
 }
 
-/// The right that governs the rooms.
+/// The accessRight that governs the applications that the visitor reads.
 struct GuardingRight {
     keeper: String,
     visitor: String,
@@ -86,7 +86,7 @@ impl GuardingRight {
         body::access_right(id, &permissions, &[own])
     }
 
-    /// Grants and revokes the right until it is told to stop, each time for longer than the lease.
+    /// Alternately grants and revokes the permission until `stop` is set, each time for longer than the lease.
     async fn alternate(
         &mut self,
         mut device: Device,
@@ -99,7 +99,7 @@ impl GuardingRight {
         let mut tally = Tally::default();
         let mut allows = true;
         while is_running(&stop) {
-            // A change is conditional on the version before it. So a change without a response cannot be carried out
+            // Each update is conditional on the previous version, so an update without a response cannot be applied
             // after the next one.
             let version = device.retrieve(&path).await;
             let version = version.ok().filter(|reply| reply.status == 200);
@@ -129,7 +129,7 @@ impl GuardingRight {
     }
 }
 
-/// Reads a room until it is told to stop.
+/// Reads the application at `room` until `stop` is set.
 async fn visit(
     mut device: Device,
     room: String,
@@ -143,7 +143,7 @@ async fn visit(
         let reply = device.retrieve(&room).await;
         let answered_at = start.elapsed();
         match judge(&reply) {
-            // An entity without rights learns nothing, not even that the room exists.
+            // An entity without permission does not even learn that the resource exists.
             Answer::Acknowledged | Answer::Refused(403 | 404) => {
                 tally.add(&Answer::Acknowledged);
                 let allowed = reply.is_ok_and(|reply| reply.status == 200);

@@ -12,13 +12,13 @@ use crate::device::Device;
 use crate::oracle::{Answer, judge};
 use crate::repeat::Seed;
 
-/// Time limit for a response, shorter than the edge's own deadline: a request that hangs in a frozen node has an
-/// unknown outcome, and its client continues, which makes the history harder to order.
+/// Response timeout, shorter than the edge's own deadline. A request that hangs in a frozen node then has an unknown
+/// outcome while its client continues, which makes the history harder to linearize.
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(4);
-/// Time limit after the last fault until everything is served through every edge.
+/// Timeout, after the last fault, for everything to be available through every edge.
 pub const SERVES_WITHIN: Duration = Duration::from_secs(30);
 
-/// One round, with its own names and a common start for all times.
+/// One round, with its own resource names and a common origin for all timestamps.
 pub(super) struct RoundContext<'a> {
     pub(super) cluster: &'a Cluster,
     pub(super) seed: &'a Seed,
@@ -33,7 +33,7 @@ impl RoundContext<'_> {
         format!("/m2m/applications/r{}-{name}", self.round)
     }
 
-    /// Returns a device with a short time limit.
+    /// Returns a device with a short timeout.
     pub(super) fn device(&self, from: &str) -> Device {
         self.cluster.device(from).with_timeout(ANSWER_WITHIN)
     }
@@ -42,7 +42,7 @@ impl RoundContext<'_> {
         self.seed.rng(self.round << 16 | caller)
     }
 
-    /// Registers an application on which `owner`, or the application itself, has all rights.
+    /// Registers an application on which `owner`, or the application itself, has all permissions.
     pub(super) async fn register(&self, name: &str, owner: Option<&str>, right: Option<&str>) -> String {
         let path = self.application(name);
         let id = path.rsplit('/').next().unwrap_or_default();
@@ -52,12 +52,12 @@ impl RoundContext<'_> {
     }
 }
 
-/// Creates a resource while there is no fault, and repeats the request until it succeeds.
+/// Creates a resource while no fault is active, retrying until the request succeeds.
 pub(super) async fn create(device: &mut Device, collection: &str, xml: &str) {
     until_success(&format!("CREATE in {collection}"), async || {
         let reply = device.create(collection, xml).await;
         match judge(&reply) {
-            // The first request succeeded without a response.
+            // 409 means that an earlier attempt succeeded but its response was lost.
             Answer::Acknowledged | Answer::Refused(409) => Ok(()),
             answer => {
                 device.switch_edge();
@@ -68,16 +68,16 @@ pub(super) async fn create(device: &mut Device, collection: &str, xml: &str) {
     .await;
 }
 
-/// Repeats an operation until it succeeds.
+/// Retries an operation until it succeeds.
 ///
 /// # Panics
-/// It does not succeed within [`SERVES_WITHIN`].
+/// The operation does not succeed within [`SERVES_WITHIN`].
 pub(super) async fn until_success<T>(what: &str, mut ask: impl AsyncFnMut() -> Result<T, String>) -> T {
     let until = Instant::now() + SERVES_WITHIN;
     loop {
         match ask().await {
             Ok(value) => return value,
-            Err(why) => assert!(Instant::now() < until, "{what} is not done within {SERVES_WITHIN:?}: {why}"),
+            Err(why) => assert!(Instant::now() < until, "{what} did not succeed within {SERVES_WITHIN:?}: {why}"),
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use super::Cluster;
 use crate::device::Device;
 
-/// Addresses of an edge's listeners with TLS, whether they are configured or not.
+/// Addresses of an edge's TLS listeners, whether they are configured or not.
 #[derive(Clone, Debug, Default)]
 pub struct Mid {
     /// TLS with pre-shared keys.
@@ -48,7 +48,7 @@ impl Cluster {
         &self.edges[edge].mid
     }
 
-    /// Returns the address at which an edge takes MQTT, even if that is not configured.
+    /// Returns the address at which an edge listens for MQTT, even if that is not configured.
     pub fn mqtt(&self, edge: usize) -> &str {
         &self.edges[edge].mqtt
     }
@@ -94,8 +94,7 @@ impl Cluster {
     }
 }
 
-/// Ports outside of Linux's range for outgoing connections, so that no other connection takes them before the process
-/// binds them.
+/// Ports outside Linux's ephemeral range, so that no outgoing connection takes them before the process binds them.
 const PORTS: Range<u16> = 10_000..32_000;
 
 /// Returns free TCP ports on the loopback, all different, and different from those of recent calls.

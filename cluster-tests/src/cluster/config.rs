@@ -10,26 +10,29 @@ use crate::lan::Lan;
 pub struct Config {
     /// Number of members. Default 3.
     pub nodes: usize,
-    /// Number of further nodes that start and join only with [`Cluster::start_node`](super::Cluster::start_node). Their
-    /// numbers follow those of the members. Default 0.
+    /// Number of additional nodes that start and join only on [`Cluster::start_node`](super::Cluster::start_node).
+    /// Their numbers follow those of the members. Default 0.
     pub spares: usize,
     /// Gives all nodes, including spares, the same settings, and addresses that differ only by a number, as in a
-    /// StatefulSet. Default: members are founders, and spares join.
+    /// StatefulSet. Default: the members initialize the cluster, and spares join it.
     pub numbered: bool,
     /// Time that a shard's preferred leader must have been up before it takes over. Default 0: leadership never moves
     /// automatically.
     pub leader_return_ms: u64,
-    /// Time that a stopping node keeps serving while it is needed; `None`: the product's default.
+    /// Time that a stopping node keeps serving while a quorum needs it; `None`: the product's default.
     pub majority_wait_ms: Option<u64>,
-    /// Settings of the nodes' section `[request]`. Default: none.
+    /// Settings of the nodes' `[request]` section. Default: none.
     pub request: &'static str,
-    /// Time that a member may be gone before its replicas are rebuilt on other nodes; `None`: the product's default.
+    /// Time that a member may be unreachable before its replicas are rebuilt on other nodes; `None`: the product's
+    /// default.
     pub node_gone_after_ms: Option<u64>,
-    /// Time that every member must have known a feature before the cluster uses it; `None`: the product's default.
+    /// Time for which every member must have supported a feature before the cluster enables it; `None`: the product's
+    /// default.
     pub features_after_ms: Option<u64>,
     /// Number of edges. Default 2.
     pub edges: usize,
-    /// Number of shards besides the directory. Default 4: enough for different leaders, few enough for two cores.
+    /// Number of shards, excluding the metadata group. Default 4: enough for different leaders, few enough for two
+    /// cores.
     pub shards: u64,
     /// Number of entries after which the log is purged; `None`: the product's default.
     pub snapshot_after_entries: Option<u64>,
@@ -37,54 +40,54 @@ pub struct Config {
     pub log_keep_entries: Option<u64>,
     /// Time without activity after which a shard sleeps, 0: never; `None`: the product's default.
     pub hibernate_after_ms: Option<u64>,
-    /// Interval at which the subscribers' rights are checked; `None`: the product's default.
+    /// Interval at which the subscribers' permissions are checked; `None`: the product's default.
     pub rights_check_ms: Option<u64>,
     /// `delivery.refused_give_up_after_ms`.
     pub refused_give_up_after_ms: Option<u64>,
     /// `delivery.positions_ms`.
     pub positions_ms: Option<u64>,
-    /// Folder for data and logs; `None`: a temporary folder that is deleted when the cluster is dropped.
+    /// Directory for data and logs; `None`: a temporary directory that is deleted when the cluster is dropped.
     pub folder: Option<PathBuf>,
-    /// Makes edges accept only bearer tokens, over plain HTTP. Default: open mode, in which every client is taken to be
-    /// whoever it claims to be.
+    /// Makes edges accept only bearer tokens, over plain HTTP. Default: open mode, which trusts the identity that each
+    /// client claims.
     pub tokens: bool,
     /// Makes nodes store keys of M2M nodes, with which SCLs authenticate at the edges. Default: no.
     pub keys: bool,
-    /// The SCL that requests over mId are of, which need no proof on the loopback ([`Mid::psk`](super::Mid::psk) in
-    /// plain text). Default: there is none. Not with `keys`.
+    /// The SCL to which unauthenticated mId requests from the loopback interface are attributed
+    /// ([`Mid::psk`](super::Mid::psk) then uses plain text). Default: none. Cannot be combined with `keys`.
     pub trusted_gateway: Option<&'static str>,
     /// Address at which edges listen for SCLs with keys. Default: the loopback.
     pub mid_address: String,
-    /// Makes edges take MQTT, too: [`Cluster::mqtt`](super::Cluster::mqtt). Default: no.
+    /// Makes edges also listen for MQTT: [`Cluster::mqtt`](super::Cluster::mqtt). Default: no.
     pub mqtt: bool,
-    /// Makes edges answer oneM2M, too, under its default names. Default: no.
+    /// Makes edges also serve oneM2M, under its default names. Default: no.
     pub onem2m: bool,
     /// Makes edges listen for CoAP and LwM2M: [`Cluster::coap`](super::Cluster::coap). Default: no.
     pub coap: bool,
     /// Makes edges listen for TR-069 and OMA DM: [`Cluster::managed_devices`](super::Cluster::managed_devices). Default:
     /// no.
     pub managed_devices: bool,
-    /// Further lines for the edges' section `[coap]`. Default: none.
+    /// Additional lines for the edges' `[coap]` section. Default: none.
     pub coap_settings: String,
-    /// Folder with `edge.pem`, `edge.key`, `ca.pem` and `crl.pem`: edges also listen for devices with certificates, and
-    /// for applications with certificates over HTTPS. Default: they do not. Needs `keys`.
+    /// Directory with `edge.pem`, `edge.key`, `ca.pem` and `crl.pem`. If set, edges also listen for devices with
+    /// certificates, and for applications with certificates over HTTPS. Default: none. Requires `keys`.
     pub devices: Option<PathBuf>,
-    /// Folder with `edge.pem`, `edge.key` and `ca.pem`: nodes accept handed-over keys from clients with a certificate
-    /// of that CA. Default: they do not. Needs `keys`.
+    /// Directory with `edge.pem`, `edge.key` and `ca.pem`. If set, nodes accept key handovers from clients with a
+    /// certificate from that CA. Default: none. Requires `keys`.
     pub handover: Option<PathBuf>,
-    /// Folder with `ca.pem`, and certificates and keys of the roles `banyan-node` and `banyan-edge`: mutual TLS inside
-    /// the cluster. Default: no encryption. [`Cluster::status`](super::Cluster::status) and
-    /// [`Cluster::keys`](super::Cluster::keys) work only without it.
+    /// Directory with `ca.pem`, and certificates and keys for the roles `banyan-node` and `banyan-edge`. If set, the
+    /// cluster uses mutual TLS internally. Default: no encryption. [`Cluster::status`](super::Cluster::status) and
+    /// [`Cluster::keys`](super::Cluster::keys) work only without mutual TLS.
     pub mutual: Option<PathBuf>,
-    /// Folder of a backup to found the cluster from. Default: an empty cluster.
+    /// Directory of a backup from which to initialize the cluster. Default: an empty cluster.
     pub restore: Option<PathBuf>,
-    /// Settings of the nodes' section `[storage]`. Default: none.
+    /// Settings of the nodes' `[storage]` section. Default: none.
     pub storage: &'static str,
-    /// Allows to inject faults into the nodes' disks: [`Cluster::disk`](super::Cluster::disk). Default: no.
+    /// Enables fault injection into the nodes' disks: [`Cluster::disk`](super::Cluster::disk). Default: no.
     pub disks: bool,
-    /// Allows to cut the nodes' power: [`Cluster::cut_power`](super::Cluster::cut_power). Default: no. Needs `disks`.
+    /// Enables simulated power cuts: [`Cluster::cut_power`](super::Cluster::cut_power). Default: no. Requires `disks`.
     pub power_cuts: bool,
-    /// A bug to plant in the nodes, by its name in `BANYAN_PLANTED`; only programs built for tests contain it.
+    /// A bug to plant in the nodes, by its name in `BANYAN_PLANTED`; only binaries built for tests contain it.
     pub planted: Option<&'static str>,
     /// Network in which the members run, the nodes first, then the edges. Default: all on the loopback.
     pub lan: Option<Arc<Lan>>,

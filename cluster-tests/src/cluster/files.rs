@@ -6,7 +6,7 @@ use super::{Cluster, CoapAddresses, Config, Member, Mid, Release, free_ports};
 use crate::binaries::Binaries;
 use crate::disk::Disk;
 
-/// Names of loopback addresses that need no name server and end in a number: 0x7f000003 is 127.0.0.3.
+/// Prefix of host names that resolve to loopback addresses without DNS and end in a number: 0x7f000003 is 127.0.0.3.
 const NUMBERED: &str = "0x7f00000";
 
 /// File with the key-encryption key of all nodes.
@@ -16,20 +16,20 @@ impl Cluster {
     /// Writes the configuration of all members without starting them.
     ///
     /// # Panics
-    /// The folder cannot be written.
+    /// The directory cannot be written.
     pub fn prepare(binaries: &Binaries, config: Config) -> Cluster {
         let temporary = config.folder.is_none().then(|| {
             tempfile::Builder::new()
                 .prefix("banyan-cluster-")
                 .tempdir()
-                .expect("the temporary folder can be written")
+                .expect("the temporary directory can be written")
         });
         let folder = match (&temporary, &config.folder) {
             (Some(temporary), _) => temporary.path().to_owned(),
             (None, Some(folder)) => folder.clone(),
-            (None, None) => unreachable!("one of both was just chosen"),
+            (None, None) => unreachable!("a temporary directory is created when none is configured"),
         };
-        std::fs::create_dir_all(&folder).expect("the cluster's folder can be written");
+        std::fs::create_dir_all(&folder).expect("the cluster's directory can be written");
         let all = config.nodes + config.spares;
         let ports = free_ports(3 * all + 11 * config.edges);
         let mut addresses = ports.iter().map(|port| format!("127.0.0.1:{port}"));
@@ -42,7 +42,7 @@ impl Cluster {
         let mut rpc = place(0, take(all));
         let node_admin = place(0, take(all));
         if config.numbered {
-            assert!(all < 10, "the names have one digit");
+            assert!(all < 10, "numbered host names support at most 9 nodes");
             let port = ports[0];
             rpc = (1..=all).map(|number| format!("{NUMBERED}{number}:{port}")).collect();
         }
@@ -53,7 +53,7 @@ impl Cluster {
         let mids: Vec<Mid> = (0..config.edges)
             .map(|_| {
                 let mut listeners = take(4).into_iter();
-                let mut next = || listeners.next().expect("four were taken");
+                let mut next = || listeners.next().expect("four ports were reserved");
                 let psk = next().replace("127.0.0.1", &config.mid_address);
                 Mid { psk, bootstrap: next(), tls: next(), https: next() }
             })
@@ -61,12 +61,12 @@ impl Cluster {
         let [mqtt, coap_udp, coap_tcp, coap_dtls, managed_devices] =
             std::array::from_fn(|_| place(all, take(config.edges)));
         if config.keys {
-            std::fs::write(folder.join(KEK), "5a".repeat(32)).expect("the cluster's folder can be written");
+            std::fs::write(folder.join(KEK), "5a".repeat(32)).expect("the cluster's directory can be written");
         }
         let member =
             |name: String, program: &Path, first: &[&str], text: String, admin: &str, address: &str| {
                 let file = folder.join(format!("{name}.toml"));
-                std::fs::write(&file, text).expect("the cluster's folder can be written");
+                std::fs::write(&file, text).expect("the cluster's directory can be written");
                 let mut arguments: Vec<String> = first.iter().map(|&argument| argument.to_owned()).collect();
                 arguments.extend(["--config".to_owned(), file.display().to_string()]);
                 let admin = admin.to_owned();
@@ -106,7 +106,7 @@ impl Cluster {
                     Disk::new(&folder.join(&node.name), &folder).expect("the machine has a C compiler")
                 });
                 if let Some(disk) = disk.as_ref().filter(|_| config.power_cuts) {
-                    disk.keep_replaced().expect("the cluster's folder can be written");
+                    disk.keep_replaced().expect("the cluster's directory can be written");
                 }
                 Member { handover: handover[i].clone(), place, disk, ..node }
             })
@@ -141,11 +141,11 @@ impl Cluster {
     }
 }
 
-/// The way in which a node gets its cluster.
+/// How a node becomes a cluster member.
 enum Members<'a> {
     Found(&'a [String]),
     Join(&'a [String]),
-    /// Both lists: the founders, and possible members to join.
+    /// Both lists: the initial members, and the members through which to join.
     Either(&'a [String], &'a [String]),
 }
 
@@ -167,7 +167,7 @@ fn node_config(
         }
     };
     let listen = rpc.replace(NUMBERED, "127.0.0.");
-    // Also its name, for clients that use another port than the HTTP one.
+    // Also accept the cluster's name, for clients that connect to a port other than the HTTP port.
     let authorities: Vec<&str> = authorities.iter().map(String::as_str).chain(["nscl"]).collect();
     let mut text = format!(
         "data = {data:?}\nlisten = {listen:?}\nadmin = {admin:?}\n{members}\nauthorities = {authorities:?}\nshards = {shards}\n{inside}",
@@ -179,7 +179,7 @@ fn node_config(
         text.insert_str(0, &format!("majority_wait_ms = {wait}\n"));
     }
     if let Some(backup) = &config.restore {
-        // It must precede the first table.
+        // A top-level key must precede the first table.
         text.insert_str(0, &format!("restore = {:?}\n", backup.display().to_string()));
     }
     text.push_str("\n[raft]\n");
@@ -221,7 +221,7 @@ fn node_config(
     text
 }
 
-/// Returns additional settings for `[keys]`, the last table, of a node that accepts handed-over keys.
+/// Returns additional settings for the last table, `[keys]`, of a node that accepts key handovers.
 fn handover_config(listen: &str, files: &Path) -> String {
     let file = |name: &str| files.join(name).display().to_string();
     format!(

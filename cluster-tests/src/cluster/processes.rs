@@ -10,9 +10,9 @@ use crate::disk::FaultCounts;
 use crate::fault::Signal;
 use crate::process::{POLL, Process};
 
-/// Time limit for a process to become ready; a debug build replays its log slowly.
+/// Timeout for a process to become ready; a debug build replays its log slowly.
 const READY_WITHIN: Duration = Duration::from_secs(40);
-/// Time limit for a node to log that a sync or a write has failed.
+/// Timeout for a node to log that a sync or a write has failed.
 const NOTICES_WITHIN: Duration = Duration::from_secs(5);
 /// Message that a node logs before it exits because of its disk.
 const DISK_FAILURE: &str = "storage ended trust";
@@ -25,7 +25,7 @@ pub enum Release {
     This,
     /// A release with an additional feature, which changes every command.
     Next,
-    /// Like `Next`, but it uses the feature before all members know it.
+    /// Like `Next`, but uses the feature before all members support it.
     Hasty,
 }
 
@@ -33,7 +33,7 @@ impl Cluster {
     /// Starts all processes and waits until they are ready.
     ///
     /// # Panics
-    /// A process ends or is not ready in time; its log is printed.
+    /// A process exits or is not ready in time; its log is printed.
     pub async fn start(binaries: &Binaries, config: Config) -> Cluster {
         let mut cluster = Cluster::prepare(binaries, config);
         cluster.start_all();
@@ -44,7 +44,7 @@ impl Cluster {
     /// Starts every stopped member except the spares.
     ///
     /// # Panics
-    /// A program cannot be started.
+    /// A process cannot be started.
     pub fn start_all(&mut self) {
         for member in self.nodes[..self.config.nodes].iter_mut().chain(&mut self.edges) {
             if member.process.is_none() {
@@ -53,32 +53,32 @@ impl Cluster {
         }
     }
 
-    /// Restarts a node on its own data; does not wait.
+    /// Restarts a node with its existing data, without waiting for it to become ready.
     ///
     /// # Panics
-    /// It runs.
+    /// The node is already running.
     pub fn start_node(&mut self, index: usize) {
         self.nodes[index].start(&self.folder, &self.config);
     }
 
-    /// Starts a node that is expected to refuse, and returns its exit status and new log lines.
+    /// Starts a node that is expected to fail at startup, and returns its exit status and new log lines.
     ///
     /// # Panics
-    /// It still runs after `within`.
+    /// The node is still running after `within`.
     pub fn start_node_to_fail(&mut self, index: usize, within: Duration) -> (ExitStatus, String) {
         let before = self.node_log(index).len();
         self.start_node(index);
-        let mut process = self.nodes[index].process.take().expect("it was just started");
-        let status = process.wait(within).expect("a node with unusable data ends");
+        let mut process = self.nodes[index].process.take().expect("the node was just started");
+        let status = process.wait(within).expect("a node with unusable data exits");
         (status, self.node_log(index)[before..].to_owned())
     }
 
-    /// Sets the release that a node has from its next start on.
+    /// Sets the release that a node runs from its next start.
     pub fn set_release(&mut self, index: usize, release: Release) {
         self.nodes[index].release = release;
     }
 
-    /// Waits until every running member answers 200 to `/readyz`.
+    /// Waits until `/readyz` returns 200 on every running member.
     ///
     /// # Panics
     /// A member exits or is not ready in time.
@@ -94,7 +94,7 @@ impl Cluster {
     /// Waits until one node is ready.
     ///
     /// # Panics
-    /// It exits or is not ready in time.
+    /// The node exits or is not ready in time.
     pub async fn wait_node(&mut self, index: usize) {
         wait_member(&mut self.nodes[index], Instant::now() + READY_WITHIN).await;
     }
@@ -114,48 +114,48 @@ impl Cluster {
         self.nodes.iter().filter_map(|member| member.process.as_ref()).map(Process::id).collect()
     }
 
-    /// Sends a signal to a node, for example to freeze it or let it continue.
+    /// Sends a signal to a node, for example to freeze or resume it.
     ///
     /// # Panics
-    /// It does not run.
+    /// The node is not running.
     pub fn signal_node(&mut self, index: usize, signal: Signal) {
-        let process = self.nodes[index].process.as_ref().expect("only a running node takes a signal");
-        process.signal(signal).expect("a running child takes a signal");
+        let process = self.nodes[index].process.as_ref().expect("only a running node can be signaled");
+        process.signal(signal).expect("a running child can be signaled");
     }
 
-    /// Sends a signal to an edge, for example to freeze it or let it continue.
+    /// Sends a signal to an edge, for example to freeze or resume it.
     ///
     /// # Panics
-    /// It does not run.
+    /// The edge is not running.
     pub fn signal_edge(&mut self, index: usize, signal: Signal) {
         let process = self.edges[index].process.as_ref().expect("only a running edge receives a signal");
         process.signal(signal).expect("a running child receives a signal");
     }
 
-    /// Asks a node to stop in order and waits until it has ended.
+    /// Stops a node gracefully with SIGTERM, and waits until it has exited.
     ///
     /// # Panics
-    /// It does not run, or is still running after `within`.
+    /// The node is not running, or is still running after `within`.
     pub fn stop_node(&mut self, index: usize, within: Duration) -> ExitStatus {
         let mut process = self.nodes[index].process.take().expect("only a running node can be stopped");
-        process.signal(Signal::Terminate).expect("a running child takes a signal");
-        process.wait(within).expect("a node that is asked to leave ends")
+        process.signal(Signal::Terminate).expect("a running child can be signaled");
+        process.wait(within).expect("a node exits after SIGTERM")
     }
 
     /// Like [`Cluster::stop_node`], without blocking.
     ///
     /// # Errors
-    /// It is still running after `within`.
+    /// The node is still running after `within`.
     ///
     /// # Panics
-    /// It does not run.
+    /// The node is not running.
     pub async fn leave(&mut self, index: usize, within: Duration) -> Result<(), String> {
         self.signal_node(index, Signal::Terminate);
         let until = Instant::now() + within;
-        let process = self.nodes[index].process.as_mut().expect("it took a signal");
+        let process = self.nodes[index].process.as_mut().expect("the node was just signaled");
         while process.exit_status().map_err(|error| error.to_string())?.is_none() {
             if Instant::now() > until {
-                return Err(format!("node-{index} is there after {within:?}"));
+                return Err(format!("node-{index} is still running {within:?} after SIGTERM"));
             }
             tokio::time::sleep(POLL).await;
         }
@@ -163,12 +163,12 @@ impl Cluster {
         Ok(())
     }
 
-    /// Returns true if a node has ended; it can be started again then.
+    /// Returns true if a node has exited, in which case it can be restarted.
     ///
     /// # Panics
-    /// It was not running.
+    /// The node was not running.
     pub fn has_ended(&mut self, index: usize) -> bool {
-        let process = self.nodes[index].process.as_mut().expect("only a running node can end");
+        let process = self.nodes[index].process.as_mut().expect("only a running node can exit");
         let has_ended = process.exit_status().expect("a child can be waited for").is_some();
         if has_ended {
             self.nodes[index].process = None;
@@ -176,26 +176,26 @@ impl Cluster {
         has_ended
     }
 
-    /// Waits until a node ends on its own.
+    /// Waits until a node exits on its own.
     ///
     /// # Panics
-    /// It does not run, or is still running after `within`.
+    /// The node is not running, or is still running after `within`.
     pub fn wait_end(&mut self, index: usize, within: Duration) -> ExitStatus {
-        let mut process = self.nodes[index].process.take().expect("only a running node can end");
-        process.wait(within).expect("the node ends")
+        let mut process = self.nodes[index].process.take().expect("only a running node can exit");
+        process.wait(within).expect("the node exits")
     }
 
-    /// Waits until a node has ended whose disk has failed a sync or a write since the count `before`, so that it can be
-    /// restarted. The node may take a while to notice, and continues if it did not need that write.
+    /// If a node's disk has failed a sync or a write since the counts in `before`, waits until the node has exited, so
+    /// that it can be restarted. The node may take a while to notice, and keeps running if it did not need that write.
     ///
     /// # Panics
-    /// It does not run, or neither ends nor becomes ready.
+    /// The node is not running, or neither exits nor becomes ready.
     pub async fn end_if_disk_failed(&mut self, index: usize, before: FaultCounts) {
         let start = Instant::now();
         let FaultCounts { syncs_failed, writes_failed, .. } = self.disk(index).injected();
         let disk_failed = syncs_failed > before.syncs_failed || writes_failed > before.writes_failed;
         loop {
-            let process = self.nodes[index].process.as_mut().expect("only a running node can end");
+            let process = self.nodes[index].process.as_mut().expect("only a running node can exit");
             if process.exit_status().expect("a child can be waited for").is_some() {
                 self.nodes[index].process = None;
                 return;
@@ -209,30 +209,30 @@ impl Cluster {
             if !may_end && is_ready(&self.nodes[index].admin).await {
                 return;
             }
-            assert!(start.elapsed() < READY_WITHIN, "node-{index} neither ends nor is ready");
+            assert!(start.elapsed() < READY_WITHIN, "node-{index} neither exited nor became ready");
             tokio::time::sleep(POLL).await;
         }
     }
 
-    /// Kills a node with SIGKILL and waits until it has ended.
+    /// Kills a node with SIGKILL and waits until it has exited.
     ///
     /// # Panics
-    /// It does not run.
+    /// The node is not running.
     pub fn kill_node(&mut self, index: usize) {
         let mut process = self.nodes[index].process.take().expect("only a running node can be killed");
         process.kill().expect("a child can be killed");
     }
 
-    /// Kills an edge with SIGKILL and waits until it has ended.
+    /// Kills an edge with SIGKILL and waits until it has exited.
     ///
     /// # Panics
-    /// It does not run.
+    /// The edge is not running.
     pub fn kill_edge(&mut self, index: usize) {
         let mut process = self.edges[index].process.take().expect("only a running edge can be killed");
         process.kill().expect("a child can be killed");
     }
 
-    /// Kills every node and edge, as simultaneously as signals allow, then waits until all have ended.
+    /// Kills every node and edge, as simultaneously as signals allow, then waits until all have exited.
     ///
     /// # Panics
     /// A child cannot be waited for.
@@ -240,10 +240,10 @@ impl Cluster {
         let members = self.nodes.iter_mut().chain(&mut self.edges);
         let mut processes: Vec<Process> = members.filter_map(|member| member.process.take()).collect();
         for process in &processes {
-            process.signal(Signal::Kill).expect("a running child takes a signal");
+            process.signal(Signal::Kill).expect("a running child can be signaled");
         }
         for process in &mut processes {
-            process.wait(Duration::from_secs(10)).expect("a killed process ends");
+            process.wait(Duration::from_secs(10)).expect("a killed process exits");
         }
     }
 
@@ -251,19 +251,19 @@ impl Cluster {
     /// had not synced. Returns the number of those writes.
     ///
     /// # Panics
-    /// One does not run, or the cluster was started without [`Config::power_cuts`].
+    /// A node is not running, or the cluster was started without [`Config::power_cuts`].
     pub fn cut_power(&mut self, nodes: &[usize]) -> u64 {
         nodes.iter().for_each(|&node| self.signal_node(node, Signal::Kill));
         nodes.iter().for_each(|&node| {
             self.wait_end(node, Duration::from_secs(10));
         });
-        nodes.iter().map(|&node| self.disk(node).lose_unsynced().expect("files of ours can be changed")).sum()
+        nodes.iter().map(|&node| self.disk(node).lose_unsynced().expect("the test's own files can be modified")).sum()
     }
 }
 
 impl Member {
     fn start(&mut self, logs: &Path, config: &Config) {
-        assert!(self.process.is_none(), "{} already runs", self.name);
+        assert!(self.process.is_none(), "{} is already running", self.name);
         let mut command = match &self.place {
             Some((lan, place)) => lan.command(*place, &self.program),
             None => Command::new(&self.program),
@@ -282,7 +282,7 @@ impl Member {
         }
         let process = Process::start(&self.name, command, logs);
         self.process =
-            Some(process.unwrap_or_else(|e| panic!("{} cannot be started: {e}", self.program.display())));
+            Some(process.unwrap_or_else(|e| panic!("failed to start {}: {e}", self.program.display())));
     }
 }
 
@@ -290,13 +290,13 @@ async fn wait_member(member: &mut Member, until: Instant) {
     loop {
         let process = member.process.as_mut().expect("only a running member becomes ready");
         if let Some(status) = process.exit_status().expect("a child can be waited for") {
-            panic!("{} ended with {status} before it was ready:\n{}", member.name, tail(&process.log()));
+            panic!("{} exited with {status} before it was ready:\n{}", member.name, tail(&process.log()));
         }
         if is_ready(&member.admin).await {
             return;
         }
-        let process = member.process.as_ref().expect("it was just there");
-        assert!(Instant::now() < until, "{} is not ready in time:\n{}", member.name, tail(&process.log()));
+        let process = member.process.as_ref().expect("the process is still running");
+        assert!(Instant::now() < until, "{} did not become ready in time:\n{}", member.name, tail(&process.log()));
         tokio::time::sleep(POLL).await;
     }
 }

@@ -1,4 +1,4 @@
-//! Questions to the nodes: their status, who leads a shard, what their replicas hold.
+//! Queries to the nodes: their status, shard leaders, and the content of their replicas.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -21,13 +21,13 @@ impl Cluster {
     /// Returns the status of a node and its groups.
     ///
     /// # Errors
-    /// It does not answer within 2 s.
+    /// The node does not respond within 2 s.
     pub async fn status(&self, index: usize) -> Result<NodeStatus, tonic::Status> {
         Ok(self.admin(index).await?.status(StatusRequest::default()).await?.into_inner())
     }
 
-    /// Returns the newest directory of all nodes that answer. One node's own may be old: its state is behind its log when
-    /// it starts.
+    /// Returns the newest cluster metadata among the nodes that respond. A single node's copy may be stale, because its
+    /// state lags behind its log after a start.
     pub async fn directory(&self) -> Option<DirectoryState> {
         let mut statuses = Vec::new();
         for node in 0..self.len() {
@@ -39,11 +39,11 @@ impl Cluster {
     /// Runs `banyan ctl` with these arguments against a node, and returns its output.
     ///
     /// # Errors
-    /// Its error output if it failed.
+    /// The command fails. The error contains its standard error output.
     pub async fn ctl(&self, words: &[&str], node: usize) -> Result<String, String> {
         let mut command = tokio::process::Command::new(&self.nodes[node].program);
         command.arg("ctl").args(words).args(["--node", &self.nodes[node].address]).kill_on_drop(true);
-        // The developer's own cluster is another one.
+        // Ignore the developer's own profile, which points to a different cluster.
         command.env("BANYAN_PROFILE", "");
         let output = command.output().await.map_err(|error| error.to_string())?;
         if output.status.success() {
@@ -56,13 +56,13 @@ impl Cluster {
     /// Returns the number of the shard that owns a request path.
     ///
     /// # Panics
-    /// The first node does not answer, or knows no map.
+    /// The first node does not respond, or has no shard map.
     pub async fn shard(&self, path: &str) -> u64 {
-        let status = self.status(0).await.expect("a node that runs answers");
-        shard_of(path, &status).expect("a node that is ready has the map")
+        let status = self.status(0).await.expect("a running node responds");
+        shard_of(path, &status).expect("a ready node has the shard map")
     }
 
-    /// Returns the leader of a path's shard, asking all nodes.
+    /// Returns the leader of a path's shard, querying all nodes.
     ///
     /// # Panics
     /// No leader within 20 s.
@@ -71,8 +71,8 @@ impl Cluster {
         self.leader_among(path, &all).await
     }
 
-    /// Returns the index of the node that leads the shard of `/m2m/<path>`, once one of `nodes` knows a
-    /// leader that is a member. That leader may have stopped already, so choose the nodes to ask.
+    /// Returns the index of the node that leads the shard of `/m2m/<path>`, once one of `nodes` reports that it is the
+    /// leader. A deposed leader may still report that, so choose which nodes to query.
     ///
     /// # Panics
     /// No leader within 20 s.
@@ -80,7 +80,7 @@ impl Cluster {
         self.leader_of(path, nodes, |status| shard_of(path, status)).await
     }
 
-    /// Returns the index of the node that leads the keys' group.
+    /// Returns the index of the node that leads the key group.
     ///
     /// # Panics
     /// No leader within 20 s.
@@ -116,10 +116,10 @@ impl Cluster {
             }
             tokio::time::sleep(POLL).await;
         }
-        panic!("no node of {nodes:?} leads the shard of {what} within 20 s; last status: {last_status}");
+        panic!("none of the nodes {nodes:?} became leader of the shard of {what} within 20 s; last status: {last_status}");
     }
 
-    /// Transfers the leadership of a request path's shard to `to`, and waits until it has it.
+    /// Transfers the leadership of a request path's shard to `to`, and waits until the transfer is complete.
     ///
     /// # Panics
     /// The transfer does not succeed.
@@ -127,14 +127,14 @@ impl Cluster {
         let shard = self.shard(path).await.to_string();
         let words = ["shard", "transfer", &shard, self.node_rpc(to), "--wait-s", "20"];
         if let Err(why) = self.ctl(&words, 0).await {
-            panic!("shard {shard} of {path} does not come to node-{to}: {why}");
+            panic!("failed to transfer the leadership of shard {shard} ({path}) to node-{to}: {why}");
         }
     }
 
-    /// Sends an operator's request to the keys' group, through the first node that answers.
+    /// Sends an operator's request to the key group, through the first node that responds.
     ///
     /// # Panics
-    /// It is refused, or no node answers within 20 s.
+    /// The request is rejected, or no node responds within 20 s.
     pub async fn keys(&self, question: keys_question::Kind) -> Option<keys_answer::Kind> {
         let until = Instant::now() + Duration::from_secs(20);
         loop {
@@ -142,13 +142,13 @@ impl Cluster {
             for index in (0..self.nodes.len()).filter(|&index| self.nodes[index].process.is_some()) {
                 match self.ask_keys(index, question.clone()).await {
                     Ok(KeysAnswer { kind: Some(keys_answer::Kind::Refused(refused)) }) => {
-                        panic!("the keys' group refuses: {}", refused.why)
+                        panic!("the key group rejected the request: {}", refused.why)
                     }
                     Ok(answer) => return answer.kind,
                     Err(failure) => failures.push(failure),
                 }
             }
-            assert!(Instant::now() < until, "no node answers for the keys' group: {failures:?}");
+            assert!(Instant::now() < until, "no node responded for the key group: {failures:?}");
             tokio::time::sleep(POLL).await;
         }
     }
@@ -158,18 +158,18 @@ impl Cluster {
         Ok(self.admin(index).await?.keys(question).await?.into_inner())
     }
 
-    /// Returns every replica of every group as its node has it. Their content is saved in the cluster's folder, for
-    /// finding differences.
+    /// Returns every replica of every group, as stored on its node. The content of each replica is saved in the
+    /// cluster's directory, so that differences can be inspected.
     ///
     /// # Errors
-    /// A node does not answer.
+    /// A node does not respond.
     pub async fn replicas(&self) -> Result<Vec<Replica>, tonic::Status> {
         let mut replicas = Vec::new();
         for node in 0..self.len() {
             let status = self.status(node).await?;
             let id = status.node.map(|node| node.node).unwrap_or_default();
             for GroupStatus { group, voters, learners, .. } in status.groups {
-                // A node removes replicas that it has lost, so they do not count.
+                // Skip replicas that have moved off this node, because the node is about to delete them.
                 if voters.contains(&id) || learners.contains(&id) {
                     replicas.push(self.replica(node, group).await?);
                 }
@@ -202,7 +202,7 @@ impl Cluster {
     pub async fn wait_asleep(&self, within: Duration) {
         eventually(within, async || match self.asleep().await {
             asleep if asleep == self.config.shards * self.nodes.len() as u64 => Ok(()),
-            asleep => Err(format!("{asleep} replicas sleep")),
+            asleep => Err(format!("only {asleep} replicas are asleep")),
         })
         .await;
     }
@@ -214,8 +214,8 @@ impl Cluster {
     pub async fn asleep(&self) -> u64 {
         let mut asleep = 0.0;
         for node in &self.nodes {
-            let metrics = Metrics::read(&node.admin).await.expect("a running node tells its metrics");
-            asleep += metrics.sum("banyan_groups_asleep").expect("a node tells how many replicas sleep");
+            let metrics = Metrics::read(&node.admin).await.expect("a running node returns its metrics");
+            asleep += metrics.sum("banyan_groups_asleep").expect("a node exports banyan_groups_asleep");
         }
         asleep as u64
     }
@@ -230,7 +230,7 @@ impl Cluster {
     }
 }
 
-/// Returns true if `/readyz` answers 200.
+/// Returns true if `/readyz` returns 200.
 pub async fn is_ready(admin: &str) -> bool {
     let mut device = Device::new([admin], "").with_timeout(Duration::from_secs(1));
     device.request("GET", "/readyz", &[], b"").await.is_ok_and(|reply| reply.status == 200)

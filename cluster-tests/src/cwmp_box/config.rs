@@ -1,10 +1,10 @@
-//! Settings of a device, and the parameters that each device has.
+//! Device settings, and the parameters that every device has.
 
 use super::data_model::{DataModel, Kind, Parameter};
 use super::habits::Habits;
 use super::{MANUFACTURER, OUI, PRODUCT_CLASS};
 
-/// Settings of a device as it leaves the factory.
+/// Factory settings of a device.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// `host:port` at which the edge listens for devices.
@@ -13,16 +13,15 @@ pub struct Config {
     pub root: &'static str,
     /// Serial number; it may be empty.
     pub serial: String,
-    /// User at the edge.
+    /// User name with which the device authenticates to the edge.
     pub user: String,
-    /// Password at the edge.
+    /// Password with which the device authenticates to the edge.
     pub password: String,
     /// Version of the firmware.
     pub firmware: String,
-    /// Further parameters by their full names, or other values for those that each device has. `{i}` in a name makes a
-    /// table.
+    /// Additional parameters by their full names, or overrides for the built-in ones. `{i}` in a name defines a table.
     pub parameters: Vec<(String, Parameter)>,
-    /// Its differences from the standard.
+    /// The device's deviations from the standard.
     pub habits: Habits,
 }
 

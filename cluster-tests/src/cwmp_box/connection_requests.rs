@@ -1,5 +1,5 @@
-//! The port at which a device takes connection requests, as small as in real devices: it reads the head of one request, answers,
-//! and hangs up.
+//! A device's listener for connection requests, as minimal as in real devices: it reads the head of one request,
+//! responds, and closes the connection.
 
 use std::time::Duration;
 
@@ -12,31 +12,31 @@ use tokio::time::timeout;
 use super::habits::Habits;
 use crate::cluster::free_ports;
 
-/// Connection requests that wait for an answer.
+/// Maximum number of pending connection requests.
 const REQUESTS_MAX: usize = 16;
 const HEAD_BYTES_MAX: usize = 8 << 10;
 const WITHIN: Duration = Duration::from_secs(10);
 
-/// A connection request that waits for its answer.
+/// A pending connection request.
 pub(super) struct ConnectionRequest {
     pub(super) method: String,
     pub(super) path: String,
-    /// Value of its Authorization header; empty if there is none.
+    /// Value of the Authorization header; empty if there is none.
     pub(super) authorization: String,
     pub(super) answer: oneshot::Sender<Answer>,
 }
 
-/// The answer to a connection request.
+/// The response to a connection request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Answer {
     Accepted,
-    /// The caller has to log in, with this challenge.
+    /// The caller must authenticate with this challenge.
     Challenge(String),
     NotFound,
     Busy,
 }
 
-/// A port of the loopback interface; closed when dropped.
+/// A listener on the loopback interface; closed when dropped.
 pub(super) struct Port {
     pub(super) authority: String,
     pub(super) requests: mpsc::Receiver<ConnectionRequest>,
@@ -52,12 +52,12 @@ impl Port {
         let (sender, requests) = mpsc::channel(REQUESTS_MAX);
         let mut accepting = JoinSet::new();
         accepting.spawn(async move {
-            // The connections end with this task.
+            // The connections close when this task is dropped.
             let mut connections = JoinSet::new();
             while let Ok((stream, _)) = listener.accept().await {
                 let sender = sender.clone();
                 connections.spawn(async move {
-                    // A caller that hangs up does not matter here.
+                    // Caller disconnects are harmless here.
                     let _ = timeout(WITHIN, serve(stream, sender, habits)).await;
                 });
                 while connections.try_join_next().is_some() {}
@@ -131,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn some_devices_see_a_login_only_in_capitals() {
+    fn some_devices_require_a_capitalized_authorization_header() {
         let exact = Habits { exact_authorization: true, ..Habits::default() };
         for (header, habits, expected) in [
             ("Authorization: Digest a=1", Habits::default(), "Digest a=1"),
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folded_challenge_has_no_end() {
+    fn a_folded_challenge_has_no_terminating_blank_line() {
         let folded = Habits { folded_challenge: true, ..Habits::default() };
         let challenge = Answer::Challenge("Digest realm=\"r\", nonce=\"n\"".to_owned());
         let expected =

@@ -1,6 +1,7 @@
 //! The data model of a device: its parameters by their full names.
 //!
-//! A name with `{i}`, as the standard writes tables, is a template: AddObject copies it, and nothing else shows it.
+//! A name with `{i}`, the standard's notation for tables, is a template: AddObject copies it, and it is otherwise
+//! invisible.
 
 use std::collections::BTreeMap;
 use std::iter::once;
@@ -9,7 +10,7 @@ use std::ops::Bound;
 use super::habits::Habits;
 use super::message::code;
 
-/// Place of a row's number in the names of a template.
+/// Placeholder for the row number in a template's names.
 const ROW: &str = "{i}";
 
 /// Type of a parameter.
@@ -56,11 +57,11 @@ impl Kind {
 pub struct Parameter {
     /// The value as text.
     pub value: String,
-    /// Its type.
+    /// The type.
     pub kind: Kind,
     /// True if the server may set it.
     pub is_writable: bool,
-    /// Changes are not reported (0), reported with the next Inform (1) or at once (2).
+    /// Whether changes are not reported (0), reported with the next Inform (1) or reported immediately (2).
     pub notification: u8,
 }
 
@@ -120,8 +121,8 @@ impl DataModel {
         Some(below.filter(|(name, _)| !name.contains(ROW)).collect())
     }
 
-    /// Returns the names of objects and parameters from a path on, or only those directly below it, and whether the
-    /// server may change them. `None` if there is no such path.
+    /// Returns the names of the objects and parameters at and below a path, or only those directly below it, and
+    /// whether the server may change them. `None` if there is no such path.
     pub(super) fn names(&self, path: &str, next_level: bool) -> Option<BTreeMap<&str, bool>> {
         if !is_path(path) {
             return self.find(path).map(|(name, parameter)| BTreeMap::from([(name, parameter.is_writable)]));
@@ -158,7 +159,7 @@ impl DataModel {
         parts.is_some_and(|(table, row)| row.parse::<u32>().is_ok() && self.is_table(&format!("{table}.")))
     }
 
-    /// Returns the reason why the server cannot set this value. `kind`: the type that the server names.
+    /// Returns the fault code if the server cannot set this value. `kind` is the type that the server specified.
     pub(super) fn refusal(&self, name: &str, kind: &str, value: &str, habits: Habits) -> Option<u16> {
         match self.get(name) {
             None => Some(code::INVALID_NAME),
@@ -193,7 +194,7 @@ impl DataModel {
     }
 }
 
-/// Returns true for the name of an object, and for the empty name, which stands for everything.
+/// Returns true for the name of an object, and for the empty name, which selects everything.
 pub(super) fn is_path(name: &str) -> bool {
     name.is_empty() || name.ends_with('.')
 }
@@ -220,11 +221,11 @@ mod tests {
         check("D.A.X", false, &["D.A.X"]);
         check("D.T.", true, &[]);
         assert_eq!(model.names("D.B.", true), None);
-        assert_eq!(model.names("D.T.{i}.On", false), None, "a template is no parameter");
+        assert_eq!(model.names("D.T.{i}.On", false), None, "a template is not a parameter");
     }
 
     #[test]
-    fn rows_come_and_go() {
+    fn rows_are_added_and_deleted() {
         let mut model = model();
         assert_eq!(
             (model.add_row("D.T."), model.add_row("D.T."), model.add_row("D.A.")),

@@ -1,4 +1,4 @@
-//! The way of a session to the edge: it connects, logs in, and returns the cookie.
+//! A session's HTTP connection to the edge, which handles authentication and cookies.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::http::{Connection, Error};
 
 const CONNECT_WITHIN: Duration = Duration::from_secs(10);
 const ANSWER_WITHIN: Duration = Duration::from_secs(60);
-/// Octets in a chunk, for devices that send chunks.
+/// Chunk size in bytes, for devices that use chunked encoding.
 const CHUNK: usize = 500;
 
 /// Splits an `http` URL into `host:port` and the path.
@@ -23,7 +23,7 @@ pub(super) fn split_url(url: &str) -> Option<(String, String)> {
     Some((authority, if path.is_empty() { "/".to_owned() } else { path.to_owned() }))
 }
 
-/// Everything that a session remembers of HTTP.
+/// The HTTP state of a session.
 pub(super) struct EdgeConnection {
     authority: String,
     path: String,
@@ -31,17 +31,17 @@ pub(super) struct EdgeConnection {
     habits: Habits,
     connection: Option<Connection>,
     cookie: Option<String>,
-    /// The last challenge; its nonce is good for many requests.
+    /// The last challenge; its nonce is valid for many requests.
     pub(super) challenge: Option<Challenge>,
     /// Number of requests with this nonce.
     count: u32,
     is_logged_in: bool,
-    /// True once the edge has refused a compressed message.
+    /// True once the edge has rejected a compressed message.
     is_plain: bool,
 }
 
 impl EdgeConnection {
-    /// Prepares a session; nothing is sent yet. `challenge`: one of an earlier session.
+    /// Prepares a session without sending anything. `challenge` is from an earlier session.
     pub(super) fn new(
         url: &str,
         account: Account,
@@ -65,10 +65,10 @@ impl EdgeConnection {
         })
     }
 
-    /// Posts a message, logs in if the edge asks for it, and returns the edge's message; empty if it has none.
+    /// Posts a message, authenticates if the edge requires it, and returns the edge's message; empty if there is none.
     ///
     /// # Errors
-    /// No connection, no answer, or a refusal.
+    /// The connection fails, the response times out, or the edge rejects the request.
     pub(super) async fn post(&mut self, message: &str) -> Result<String, SessionError> {
         let mut challenges = 0;
         loop {
@@ -132,7 +132,7 @@ impl EdgeConnection {
             head.push_str(&format!("cookie: {cookie}\r\n"));
         }
         let mut message = if self.habits.latin {
-            // All characters of the tests are in it.
+            // ISO-8859-1 covers all characters that the tests use.
             message.chars().map(|c| u8::try_from(c).unwrap_or(b'?')).collect()
         } else {
             message.as_bytes().to_vec()
@@ -142,7 +142,7 @@ impl EdgeConnection {
             head.push_str(&format!("content-type: text/xml; charset=\"{charset}\"\r\nsoapaction:\r\n"));
             if !self.is_plain {
                 head.push_str("content-encoding: gzip\r\n");
-                // Nobody unpacks it.
+                // A gzip header is enough, because the edge rejects the body without decompressing it.
                 message.splice(..0, [0x1f, 0x8b, 8]);
             }
         }

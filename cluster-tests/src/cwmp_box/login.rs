@@ -1,5 +1,5 @@
-//! HTTP authentication (RFC 2617), both sides: a device logs in at the edge, and whoever sends it a connection request
-//! logs in at the device.
+//! HTTP authentication (RFC 2617) in both directions: a device authenticates to the edge, and the sender of a
+//! connection request authenticates to the device.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use super::habits::Habits;
 const REALM: &str = "device";
 const OPAQUE: &str = "b3BhcXVl";
 
-/// The fields of a challenge, or of its answer.
+/// The fields of a challenge or of its response.
 type Fields = BTreeMap<String, String>;
 
 /// A user and a password.
@@ -31,7 +31,7 @@ impl Account {
     }
 }
 
-/// A challenge of the edge.
+/// A challenge from the edge.
 #[derive(Clone, Debug)]
 pub(super) struct Challenge {
     is_basic: bool,
@@ -105,7 +105,8 @@ pub(super) fn challenge(nonce: &str, habits: Habits) -> String {
     format!("Digest {}", fields.join(if habits.challenge_without_commas { " " } else { ", " }))
 }
 
-/// Returns true if an Authorization header answers a device's challenge for a request with this method and path.
+/// Returns true if an Authorization header is a valid response to a device's challenge, for a request with this method
+/// and path.
 pub(super) fn is_admitted(
     header: &str,
     method: &str,
@@ -150,7 +151,7 @@ fn fields(text: &str) -> Fields {
     fields
 }
 
-/// Returns the response field that belongs to the other fields.
+/// Computes the `response` field from the other fields.
 fn response(fields: &Fields, method: &str, password: &str) -> String {
     let field = |name: &str| fields.get(name).map_or("", String::as_str);
     let secret = hash(&format!("{}:{}:{password}", field("username"), field("realm")));
@@ -171,7 +172,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_response_is_that_of_the_standard() {
+    fn the_digest_response_matches_the_rfc_example() {
         // The example of RFC 2617, 3.5.
         let fields = fields(
             "username=\"Mufasa\", realm=\"testrealm@host.com\", nonce=\"dcd98b7102dd2f0e8b11d0f600bfb0c093\", \

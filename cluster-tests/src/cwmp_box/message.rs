@@ -1,4 +1,4 @@
-//! SOAP messages: reads those of the edge, and writes those of the device in the dialect of its habits.
+//! SOAP messages: parses the edge's messages, and writes the device's messages with its quirks.
 
 use std::fmt::Write;
 
@@ -11,7 +11,7 @@ const SOAP: &str = "http://schemas.xmlsoap.org/soap/envelope/";
 const SCHEMA: &str = "http://www.w3.org/2001/XMLSchema";
 const CWMP: &str = "urn:dslforum-org:cwmp-1-";
 
-/// Codes of faults.
+/// Fault codes.
 pub(super) mod code {
     pub(in super::super) const UNKNOWN_METHOD: u16 = 9000;
     pub(in super::super) const TOO_MANY: u16 = 9002;
@@ -45,7 +45,7 @@ fn fault_text(code: u16) -> &'static str {
     }
 }
 
-/// A message of the edge.
+/// A message from the edge.
 pub(super) struct Message<'a> {
     pub(super) id: &'a str,
     pub(super) name: &'a str,
@@ -57,18 +57,18 @@ impl<'a> Message<'a> {
     /// Reads a message as strictly as the schemas allow.
     ///
     /// # Errors
-    /// The part that is wrong.
+    /// A description of the invalid part.
     pub(super) fn read(document: &'a Document<'a>) -> Result<Message<'a>, &'static str> {
         let envelope = document.root_element();
         if !envelope.has_tag_name((SOAP, "Envelope")) {
-            return Err("the root is no SOAP envelope");
+            return Err("the root element is not a SOAP envelope");
         }
         let part = |name: &str| envelope.children().find(|child| child.has_tag_name((SOAP, name)));
         let body = part("Body").ok_or("there is no SOAP body")?;
         let element = body.first_element_child().ok_or("the SOAP body is empty")?;
         let namespace = element.tag_name().namespace().unwrap_or_default();
         if namespace != SOAP && !namespace.starts_with(CWMP) {
-            return Err("the message is in no namespace of CWMP");
+            return Err("the message is not in a CWMP namespace");
         }
         let id = part("Header").map_or("", |header| text(header, "ID"));
         Ok(Message { id, name: element.tag_name().name(), element })
@@ -85,22 +85,22 @@ pub(super) fn text<'a>(element: Node<'a, 'a>, name: &str) -> &'a str {
     child(element, name).and_then(|child| child.text()).unwrap_or_default()
 }
 
-/// Returns the local name of the type that an element says it has; empty for one that XML Schema does not know.
+/// Returns the local name of an element's declared type; empty for a type that XML Schema does not define.
 pub(super) fn kind<'a>(element: Node<'a, 'a>) -> &'a str {
     let name = element.attributes().find(|attribute| attribute.name() == "type");
     let name = name.map_or("", |name| name.value());
     let (prefix, name) = name.split_once(':').unwrap_or(("", name));
     let is_of_schema = element.lookup_namespace_uri(Some(prefix)) == Some(SCHEMA);
-    // That of SOAP has this name; here it is `base64Binary`.
+    // Only SOAP encoding has a type named `base64`; XML Schema calls it `base64Binary`.
     if is_of_schema && name == "base64" { "" } else { name }
 }
 
-/// Returns text with the characters escaped that XML reserves.
+/// Escapes the characters that XML reserves.
 pub(super) fn escape(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }
 
-/// A negative answer to an RPC.
+/// A fault response to an RPC.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Fault {
     pub(super) code: u16,

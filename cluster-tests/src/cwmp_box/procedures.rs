@@ -1,4 +1,4 @@
-//! Answers to the remote procedure calls (RPCs) of the edge.
+//! Responses to the edge's remote procedure calls (RPCs).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use super::message::{Fault, Message, array, child, code, escape, kind, text};
 use super::tasks::{Task, Transfer, UnitChange, Work};
 use super::{Effect, State};
 
-/// All that a device answers.
+/// The methods that a device supports.
 const METHODS: [&str; 17] = [
     "GetRPCMethods",
     "GetParameterNames",
@@ -31,17 +31,17 @@ const METHODS: [&str; 17] = [
     "GetAllQueuedTransfers",
     "CancelTransfer",
 ];
-/// Longest CommandKey and ParameterKey.
+/// Maximum length of CommandKey and ParameterKey.
 const KEY_CHARACTERS_MAX: usize = 32;
-/// The answer to a transfer that begins after the session.
+/// The response for a transfer that starts after the session.
 const NOT_YET: &str = "<Status>1</Status><StartTime>0001-01-01T00:00:00Z</StartTime>\
                        <CompleteTime>0001-01-01T00:00:00Z</CompleteTime>";
 
-/// A reaction other than the answer that was asked for.
+/// A reaction to an RPC other than its normal response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Refusal {
     Fault(Fault),
-    /// An empty request, as if there had been no question.
+    /// An empty request, as if there had been no RPC.
     EmptyRequest,
     HangUp,
 }
@@ -88,7 +88,7 @@ impl State {
     /// Returns the content of the response to an RPC.
     ///
     /// # Errors
-    /// The device reacts otherwise.
+    /// The device returns a fault, sends an empty request, or disconnects.
     pub(super) fn answer(&mut self, call: &Message<'_>) -> Result<String, Refusal> {
         let element = call.element;
         match call.name {
@@ -146,7 +146,7 @@ impl State {
         }
     }
 
-    /// Adds a task for the time after the session. Returns the content of the response, which is empty.
+    /// Schedules a task for after the session. Returns the content of the response, which is empty.
     fn add_task(&mut self, work: Work, command_key: &str, delay: Duration) -> String {
         self.tasks.push(Task { work, command_key: command_key.to_owned(), due: Instant::now() + delay });
         String::new()
@@ -174,7 +174,7 @@ impl State {
         Ok(array("ParameterList", "cwmp:ParameterInfoStruct", &names))
     }
 
-    /// Refuses requests with too many names.
+    /// Rejects requests with too many names.
     fn check_count(&self, names: usize) -> Result<(), Refusal> {
         match self.habits.names_max {
             0 => Ok(()),

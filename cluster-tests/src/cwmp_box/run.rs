@@ -1,5 +1,5 @@
-//! The life of a device between its sessions: it waits for connection requests, for the time of the next Inform, for
-//! tasks that are due later, and for changes that it has to report.
+//! A device's main loop. Between sessions, the device waits for connection requests, the next periodic Inform,
+//! scheduled tasks, and changes that it must report.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -12,18 +12,18 @@ use super::connection_requests::{Answer, ConnectionRequest, Port};
 use super::login::{Account, challenge, is_admitted};
 use super::{CwmpBox, Event};
 
-/// Pause after a session that failed.
+/// Delay before retrying a failed session.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
-/// Time for which a device is away when it restarts.
+/// Duration of a reboot.
 const RESTARTS_FOR: Duration = Duration::from_millis(500);
-/// Stands for "never".
+/// A duration that means "never".
 const YEAR: Duration = Duration::from_secs(365 * 86_400);
-/// User and password for connection requests from the factory.
+/// Factory user name and password for connection requests.
 const FACTORY: &str = "factory";
 
 impl CwmpBox {
-    /// Switches the device on: it informs the edge, does what it is told, listens for connection requests on a loopback
-    /// port of its own, and informs the edge periodically. It is switched off when the future is dropped.
+    /// Switches the device on: it sends an Inform, executes the edge's commands, listens for connection requests on its
+    /// own loopback port, and sends periodic Informs. Dropping the future switches the device off.
     ///
     /// # Panics
     /// The loopback has no free port.
@@ -38,7 +38,7 @@ impl CwmpBox {
         }
     }
 
-    /// Runs until the program ends, at a restart. Returns the events to tell after it.
+    /// Runs until a reboot exits the simulated process. Returns the events to report afterwards.
     async fn run_program(&self, mut events: Vec<Event>) -> Vec<Event> {
         let mut port = Port::open(self.habits).await;
         let (path, nonce): (u64, u64) = rand::rng().random();
@@ -61,8 +61,8 @@ impl CwmpBox {
         }
     }
 
-    /// Informs the edge until that succeeds, and does what it is told, until nothing is left to do or to tell. Returns the
-    /// events with which the program ends, if any.
+    /// Retries a session until it succeeds and executes the edge's commands, until nothing is left to do or report.
+    /// Returns the events with which the simulated process exits, if any.
     async fn serve(&self, mut events: Vec<Event>, exits: &impl Fn(&[Event]) -> bool) -> Vec<Event> {
         loop {
             // The device remembers the events of a session that failed.
@@ -99,7 +99,7 @@ impl CwmpBox {
                         return events;
                     }
                 }
-                // The device remembers the event.
+                // The event is already in the device's state.
                 () = self.changed.notified() => return Vec::new(),
             }
         }
@@ -112,7 +112,7 @@ impl CwmpBox {
         interval.filter(|_| is_on).map_or(YEAR, Duration::from_secs)
     }
 
-    /// Answers a connection request; returns true if it is accepted.
+    /// Responds to a connection request; returns true if it is accepted.
     fn admit(&self, request: ConnectionRequest, path: &str, nonce: &str) -> bool {
         let habits = self.habits;
         let account = if habits.keeps_credentials {
@@ -134,13 +134,13 @@ impl CwmpBox {
             (true, false) => Answer::Challenge(challenge(nonce, habits)),
             (true, true) => Answer::Accepted,
         };
-        // The sender may have gone; its request counts all the same.
+        // The request counts even if its sender has disconnected.
         let _ = answer.send(reply);
         is_admitted
     }
 }
 
-/// Completes some work, and answers connection requests with 503 meanwhile.
+/// Runs `work` to completion, and meanwhile responds to connection requests with 503.
 async fn refuse_during<T>(
     work: impl Future<Output = T>,
     requests: &mut mpsc::Receiver<ConnectionRequest>,

@@ -1,4 +1,4 @@
-//! Tasks that the edge gives a device for the time after the session: restarts, transfers and changes of software.
+//! Tasks that a device executes after the session: reboots, transfers and software changes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,16 +33,16 @@ pub(super) struct Task {
 pub(super) enum Work {
     Reboot,
     Reset,
-    /// Only to inform the edge.
+    /// Only sends an Inform.
     Inform,
     Transfer(Transfer),
     ChangeUnits(Vec<UnitChange>),
 }
 
-/// A file to fetch or to send.
+/// A file to download or upload.
 #[derive(Debug)]
 pub(super) struct Transfer {
-    /// The event that tells its end, with the CommandKey.
+    /// The event that reports the transfer's completion, with the CommandKey.
     event: &'static str,
     pub(super) file_type: String,
     url: String,
@@ -73,7 +73,7 @@ enum Operation {
     Uninstall,
 }
 
-/// A change of a deployment unit, as the standard calls installed software.
+/// A change to a deployment unit, which is the standard's term for installed software.
 #[derive(Debug)]
 pub(super) struct UnitChange {
     operation: Operation,
@@ -103,7 +103,7 @@ impl UnitChange {
 }
 
 impl CwmpBox {
-    /// Does what the edge has told the device to do, as far as it is due. Returns the events for the next Inform.
+    /// Executes the tasks that are due. Returns the events for the next Inform.
     pub async fn act(&self) -> Vec<Event> {
         let mut events = Vec::new();
         loop {
@@ -207,7 +207,7 @@ const FAILED: &str = "Failed";
 
 /// A deployment unit after a change.
 struct Unit {
-    /// Its row in the table, without the last dot.
+    /// The unit's row in the table, without the trailing dot.
     row: String,
     uuid: String,
     version: String,
@@ -231,7 +231,7 @@ impl State {
         Some(self.tasks.remove(at))
     }
 
-    /// Goes back to the settings of the factory. The firmware stays, and so does the address for connection requests.
+    /// Restores the factory settings, except for the firmware version and the connection request URL.
     fn reset(&mut self) {
         let values = ["DeviceInfo.SoftwareVersion", "ManagementServer.ConnectionRequestURL"];
         let values = values.map(|name| (name, self.get(name)));
@@ -288,7 +288,7 @@ impl State {
     }
 }
 
-/// Returns the time of the device.
+/// Returns the device's current time.
 pub(super) fn now() -> String {
     Timestamp(clock::now_ms() / 1_000 * 1_000).to_string()
 }
@@ -303,10 +303,10 @@ fn random_uuid() -> String {
     [&digits[..8], &digits[8..12], &digits[12..16], &digits[16..20], &digits[20..]].join("-")
 }
 
-/// Fetches a file, or sends one.
+/// Downloads or uploads a file.
 ///
 /// # Errors
-/// The code of the fault.
+/// The fault code.
 async fn exchange(url: &str, account: &Account, file: Option<&str>) -> Result<Vec<u8>, u16> {
     let (authority, path) = split_url(url).ok_or(code::UNKNOWN_PROTOCOL)?;
     let login = if account.user.is_empty() {

@@ -15,7 +15,7 @@ use crate::http::Connection;
 const NONCE: &str = "n1";
 const WITHIN: Duration = Duration::from_secs(10);
 
-/// A management server that asks scripted questions and records everything.
+/// A management server that sends scripted RPCs and records every request.
 struct Acs {
     server: Server,
     record: Arc<Mutex<Record>>,
@@ -24,9 +24,9 @@ struct Acs {
 #[derive(Default)]
 struct Record {
     questions: VecDeque<String>,
-    /// Headers and bodies of the requests that had a valid login.
+    /// Headers and bodies of the authenticated requests.
     requests: Vec<(HeaderMap, String)>,
-    /// Number of requests without a valid login.
+    /// Number of requests without valid credentials.
     refused: usize,
     /// True since the first Inform.
     informed: bool,
@@ -46,7 +46,7 @@ impl Acs {
         CwmpBox::new(Config { edge: self.server.authority.clone(), habits, ..Config::default() })
     }
 
-    /// Adds a question for the next session: the name of an RPC, a space, and its arguments.
+    /// Queues an RPC for the next session, given as its name, a space, and its arguments.
     fn ask(&self, question: &str) {
         let (name, arguments) = question.split_once(' ').unwrap_or((question, ""));
         self.record.lock().questions.push_back(envelope(name, arguments));
@@ -71,7 +71,7 @@ impl Acs {
     }
 }
 
-/// Writes a message with other prefixes than those of the device.
+/// Writes a message with different namespace prefixes than the device uses.
 fn envelope(name: &str, content: &str) -> String {
     format!(
         "<s:Envelope xmlns:s=\"http://schemas.xmlsoap.org/soap/envelope/\" xmlns:c=\"urn:dslforum-org:cwmp-1-0\" \
@@ -120,7 +120,7 @@ async fn respond(request: Request<Incoming>, record: Arc<Mutex<Record>>) -> Resp
     response
 }
 
-/// Asks a device a question in a session of its own, and returns its answer without the envelope.
+/// Sends one RPC to a device in a new session, and returns the response without its envelope.
 async fn answer_to(acs: &Acs, device: &CwmpBox, question: &str) -> String {
     acs.received();
     acs.ask(question);
@@ -157,7 +157,7 @@ fn names(names: &[&str]) -> String {
 }
 
 #[tokio::test]
-async fn a_device_answers_questions_on_its_parameters() {
+async fn a_device_responds_to_parameter_rpcs() {
     let acs = Acs::start().await;
     let device = acs.device(Habits::default());
     let all = ["Device.DeviceInfo.MemoryStatus.", "Device.DeviceInfo.ModelName"];
@@ -216,7 +216,7 @@ async fn values_are_set_together_or_not_at_all() {
 }
 
 #[tokio::test]
-async fn a_device_does_what_it_is_told_after_the_session() {
+async fn a_device_executes_commands_after_the_session() {
     let acs = Acs::start().await;
     let device = acs.device(Habits::default());
     acs.ask("Reboot <CommandKey>r1</CommandKey>");
@@ -238,7 +238,7 @@ async fn a_device_does_what_it_is_told_after_the_session() {
 }
 
 #[tokio::test]
-async fn events_and_reports_are_told_until_the_edge_has_them() {
+async fn events_and_reports_are_resent_until_the_edge_acknowledges_them() {
     let acs = Acs::start().await;
     let files = FileServer::start().await;
     files.protect("u", "p");
@@ -269,7 +269,7 @@ async fn events_and_reports_are_told_until_the_edge_has_them() {
 }
 
 #[tokio::test]
-async fn a_transfer_that_fails_says_why() {
+async fn a_failed_transfer_reports_its_fault_code() {
     let acs = Acs::start().await;
     let files = FileServer::start().await;
     files.protect("u", "secret");
@@ -294,7 +294,7 @@ async fn a_transfer_that_fails_says_why() {
 }
 
 #[tokio::test]
-async fn a_transfer_waits_for_its_time_and_can_be_cancelled() {
+async fn a_delayed_transfer_is_queued_and_can_be_canceled() {
     let acs = Acs::start().await;
     let device = acs.device(Habits::default());
     answer_to(&acs, &device, &download("d1", "http://127.0.0.1:1/", 600)).await;
@@ -339,7 +339,7 @@ async fn software_is_installed_updated_and_removed() {
 }
 
 #[tokio::test]
-async fn changes_are_reported_if_the_edge_asks_for_them() {
+async fn changes_are_reported_only_if_notification_is_enabled() {
     let acs = Acs::start().await;
     let name = "Device.DeviceInfo.MemoryStatus.Free";
     let mut free = Parameter::read_only(Kind::UnsignedInt, "9");
@@ -356,7 +356,7 @@ async fn changes_are_reported_if_the_edge_asks_for_them() {
     assert_eq!(acs.events(), ["2 PERIODIC"]);
 }
 
-/// Lets a device with these habits have a session with one question, and returns the requests that had a login.
+/// Runs a session with one RPC on a device with these quirks, and returns the authenticated requests.
 async fn session_with(
     habits: Habits,
     question: &str,
@@ -370,9 +370,9 @@ async fn session_with(
 }
 
 #[tokio::test]
-async fn habits_of_http_are_seen_in_the_requests() {
+async fn http_quirks_affect_the_requests() {
     let on = Habits::default();
-    // The habit, the header, and its value in the request that answers the question; none: there is no such header.
+    // The quirk, the header, and its value in the request that carries the RPC response (`None`: the header is absent).
     let checks = [
         (on, "cookie", Some("session=1")),
         (Habits { no_cookie: true, ..on }, "cookie", None),
@@ -404,7 +404,7 @@ async fn habits_of_http_are_seen_in_the_requests() {
 }
 
 #[tokio::test]
-async fn habits_of_messages_are_seen_in_the_answers() {
+async fn message_quirks_affect_the_responses() {
     let on = Habits::default();
     let one = format!("GetParameterValues {}", names(&["Device.DeviceInfo.ProvisioningCode"]));
     let unknown = format!("GetParameterValues {}", names(&["Device.DeviceInfo.ModelName", "Device.Nothing"]));
@@ -443,15 +443,15 @@ async fn habits_of_messages_are_seen_in_the_answers() {
 }
 
 #[tokio::test]
-async fn habits_of_sessions_are_seen_in_their_course() {
+async fn session_quirks_affect_the_message_sequence() {
     let on = Habits::default();
     let reboot = "Reboot <CommandKey>r1</CommandKey>";
-    // The habit, the RPCs that the device answers in one session, and the number of its Informs in two sessions.
+    // The quirk, the RPCs that the device handles in one session, and the number of its Informs in two sessions.
     let checks: [(Habits, &[&str], usize); 4] = [
         (on, &["Reboot", "GetRPCMethods"], 2),
         (Habits { restarts_at_once: true, ..on }, &["Reboot"], 2),
         (Habits { old_nonce: true, ..on }, &["Reboot", "GetRPCMethods"], 2),
-        // The first question is lost with the first Inform.
+        // The first RPC is lost with the first Inform.
         (Habits { second_inform: true, ..on }, &["GetRPCMethods"], 3),
     ];
     for (habits, answered, informs) in checks {
@@ -472,7 +472,7 @@ async fn habits_of_sessions_are_seen_in_their_course() {
 }
 
 #[tokio::test]
-async fn habits_of_transfers_are_seen_in_the_reports() {
+async fn transfer_quirks_affect_the_reports() {
     let on = Habits::default();
     let files = FileServer::start().await;
     files.put("/firmware", "2.0");
@@ -517,9 +517,9 @@ async fn call(url: &str, login: &str) -> (u16, Option<Challenge>) {
 }
 
 #[tokio::test]
-async fn a_running_device_comes_when_it_is_called() {
+async fn a_connection_request_makes_a_running_device_start_a_session() {
     let on = Habits::default();
-    // A caller that adds nothing to what the challenge has can call all of them.
+    // A caller that sends only the fields that the challenge requires works with all of these quirks.
     for habits in [
         on,
         Habits { challenge_without_qop: true, ..on },

@@ -1,4 +1,4 @@
-//! A subscriber receives every value that it is promised, each for the first time in stored order, and nothing that is
+//! A subscriber receives every value that it is guaranteed, with first deliveries in stored order, and no value that is
 //! not stored or was already outdated when it subscribed.
 
 use std::collections::{HashMap, HashSet};
@@ -13,9 +13,9 @@ pub struct Subscription {
     pub stale_before: Instant,
     /// Values that were sent after this time must be delivered, if they are stored.
     pub confirmed_at: Instant,
-    /// False if the subscription has ended with its connection: the promise then ends with the last delivered value.
+    /// False if the subscription has ended with its connection; the guarantee then ends with the last delivered value.
     pub is_open: bool,
-    /// True if the protocol promises that no value is delivered twice.
+    /// True if the protocol guarantees that no value is delivered twice.
     pub is_exactly_once: bool,
     /// The values in the order of their arrival.
     pub received: Vec<String>,
@@ -24,9 +24,9 @@ pub struct Subscription {
 /// Result of a check without violations.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
-    /// Number of promised values that have arrived.
+    /// Number of guaranteed values that have arrived.
     pub delivered: usize,
-    /// The newest promised values, which have not arrived but still may.
+    /// The newest guaranteed values, which have not arrived but still may.
     pub outstanding: Vec<String>,
 }
 
@@ -79,7 +79,7 @@ pub fn check(history: &[Write], stored: &[String], subscription: &Subscription) 
     Ok(Summary { delivered: due.len(), outstanding })
 }
 
-/// Returns the values without their repetitions.
+/// Returns the values without duplicates.
 pub fn first_occurrences(values: &[String]) -> Vec<String> {
     let mut seen = HashSet::new();
     values.iter().filter(|value| seen.insert(*value)).cloned().collect()
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_subscription_has_outstanding_values_unless_it_has_ended() {
+    fn undelivered_values_are_outstanding_unless_the_subscription_is_closed() {
         assert_eq!(check_text("a b c d e", "b c", |_| {}), Ok("d e".to_owned()));
         assert_eq!(
             check_text("a b c d e", "b c", |subscription| subscription.is_open = false),
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn repetitions_and_the_current_value_are_allowed() {
+    fn duplicates_and_the_current_value_are_allowed() {
         assert_eq!(check_text("a b c d e", "b c d c d e", |_| {}), Ok(String::new()));
         let stored_twice =
             check_text("a b c d c e", "c d c e", |subscription| subscription.is_exactly_once = true);

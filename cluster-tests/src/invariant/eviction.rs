@@ -3,8 +3,8 @@
 
 use std::collections::HashMap;
 
-/// Compares reads of a container that keeps `max` instances, each with all instances in order, with everything that was
-/// ever stored in it, in order. The last read happened after all writes.
+/// Compares the listings of a container that keeps `max` instances with `order`, the sequence of all instances that
+/// were ever stored in it. The last listing must have been read after all writes.
 ///
 /// # Errors
 /// A description of every violation, one per line.
@@ -17,21 +17,21 @@ pub fn check(order: &[String], listings: &[Vec<String>], max: usize) -> Result<(
         let (from, to) = match first {
             Some(Some(from)) => (from, from + listing.len()),
             Some(None) => {
-                violations.push(format!("{} is kept and was never stored", listing[0]));
+                violations.push(format!("{} is listed but was never stored", listing[0]));
                 continue;
             }
             None => (0, 0),
         };
         if order.get(from..to) != Some(listing) {
             let expected = &order[from..to.min(order.len())];
-            violations.push(format!("kept are {listing:?}, but stored were {expected:?}"));
+            violations.push(format!("the container lists {listing:?}, but the stored order is {expected:?}"));
         } else if listing.len() > max {
-            violations.push(format!("{} instances are kept, not {max}", listing.len()));
+            violations.push(format!("{} instances are kept, but the limit is {max}", listing.len()));
         } else if from > 0 && listing.len() < max {
             violations
-                .push(format!("only {} instances are kept although {from} older ones went", listing.len()));
+                .push(format!("only {} instances are kept although {from} were evicted", listing.len()));
         } else if number + 1 == listings.len() && to < order.len() {
-            violations.push(format!("in the end {} is not kept", order[to]));
+            violations.push(format!("{} is missing from the final listing", order[to]));
         }
     }
     if violations.is_empty() { Ok(()) } else { Err(violations.join("\n")) }
@@ -48,15 +48,15 @@ mod tests {
     }
 
     #[test]
-    fn each_violation_is_seen() {
+    fn each_violation_is_detected() {
         assert_eq!(check_text("a b c d", " | a | a b | b c | b c | c d"), Ok(()));
         assert_eq!(check_text("", ""), Ok(()));
-        assert!(check_text("a b c d", "a c | c d").unwrap_err().contains("kept are [\"a\", \"c\"]"));
-        assert!(check_text("a b c", "c b").unwrap_err().contains("but stored were"));
-        assert!(check_text("a b c", "b c d").unwrap_err().contains("but stored were"));
+        assert!(check_text("a b c d", "a c | c d").unwrap_err().contains("lists [\"a\", \"c\"]"));
+        assert!(check_text("a b c", "c b").unwrap_err().contains("but the stored order is"));
+        assert!(check_text("a b c", "b c d").unwrap_err().contains("but the stored order is"));
         assert!(check_text("a b c", "a b c").unwrap_err().contains("3 instances are kept"));
         assert!(check_text("a b c", "c").unwrap_err().contains("only 1 instances are kept"));
-        assert!(check_text("a b c", "a b").unwrap_err().contains("in the end c is not kept"));
+        assert!(check_text("a b c", "a b").unwrap_err().contains("c is missing from the final listing"));
         assert!(check_text("a b", "z").unwrap_err().contains("never stored"));
     }
 }

@@ -1,5 +1,5 @@
-//! Every acknowledged instance exists exactly once and in its writer's order; no instance exists that was refused or
-//! never sent. A write without a response may exist once, anywhere, or not at all.
+//! Every acknowledged instance exists exactly once and in its writer's order; no instance exists that was rejected or
+//! never sent. A write without a response may exist once, at any position, or not at all.
 
 use std::collections::HashMap;
 
@@ -32,7 +32,7 @@ pub fn check(histories: &[Vec<Write>], stored: &[String]) -> Result<Summary, Str
         for write in history {
             let positions = places.remove(write.content.as_str()).unwrap_or_default();
             if positions.len() > 1 {
-                violations.push(format!("{} is there {} times", write.content, positions.len()));
+                violations.push(format!("{} is stored {} times", write.content, positions.len()));
             }
             match (&write.answer, positions.first()) {
                 (Answer::Acknowledged, None) => violations.push(format!("{} is lost", write.content)),
@@ -40,12 +40,12 @@ pub fn check(histories: &[Vec<Write>], stored: &[String]) -> Result<Summary, Str
                     summary.acknowledged += 1;
                     if last_place.is_some_and(|last| place < last) {
                         violations
-                            .push(format!("{} stands before an earlier one of its writer", write.content));
+                            .push(format!("{} is stored before an earlier write of its writer", write.content));
                     }
                     last_place = Some(place);
                 }
                 (Answer::Refused(status), Some(_)) => {
-                    violations.push(format!("{} was refused with {status} and is there", write.content));
+                    violations.push(format!("{} was rejected with {status} but is stored", write.content));
                 }
                 (Answer::Refused(_), None) => {}
                 (Answer::Unknown(_), Some(_)) => summary.unknown_there += 1,
@@ -55,7 +55,7 @@ pub fn check(histories: &[Vec<Write>], stored: &[String]) -> Result<Summary, Str
     }
     let mut invented: Vec<&str> = places.into_keys().collect();
     invented.sort_unstable();
-    violations.extend(invented.iter().map(|content| format!("{content:?} is there and nobody sent it")));
+    violations.extend(invented.iter().map(|content| format!("{content:?} is stored but was never sent")));
     if violations.is_empty() { Ok(summary) } else { Err(violations.join("\n")) }
 }
 
@@ -74,7 +74,7 @@ mod tests {
         }
     }
 
-    /// `writes`: writers separated by `|`, writes by blanks; `a?` had no response, `a!` was refused.
+    /// `writes`: writers separated by `|`, writes by spaces; `a?` had no response, `a!` was rejected.
     fn check_text(writes: &str, stored: &str) -> Result<Summary, String> {
         let histories: Vec<Vec<Write>> = writes
             .split('|')
@@ -94,16 +94,16 @@ mod tests {
     }
 
     #[test]
-    fn each_violation_is_seen() {
+    fn each_violation_is_detected() {
         assert_eq!(
             check_text("a b? c | x y!", "x a c b"),
             Ok(Summary { acknowledged: 3, unknown_there: 1, unknown_absent: 0 })
         );
         assert_eq!(check_text("a b", "a"), Err("b is lost".to_owned()));
-        assert_eq!(check_text("a b", "a b a"), Err("a is there 2 times".to_owned()));
-        assert_eq!(check_text("a? b", "a a b"), Err("a is there 2 times".to_owned()));
-        assert_eq!(check_text("a b", "b a"), Err("b stands before an earlier one of its writer".to_owned()));
-        assert_eq!(check_text("a", "a z"), Err("\"z\" is there and nobody sent it".to_owned()));
-        assert_eq!(check_text("a b!", "a b"), Err("b was refused with 400 and is there".to_owned()));
+        assert_eq!(check_text("a b", "a b a"), Err("a is stored 2 times".to_owned()));
+        assert_eq!(check_text("a? b", "a a b"), Err("a is stored 2 times".to_owned()));
+        assert_eq!(check_text("a b", "b a"), Err("b is stored before an earlier write of its writer".to_owned()));
+        assert_eq!(check_text("a", "a z"), Err("\"z\" is stored but was never sent".to_owned()));
+        assert_eq!(check_text("a b!", "a b"), Err("b was rejected with 400 but is stored".to_owned()));
     }
 }

@@ -1,13 +1,14 @@
-//! Linearizability of registers: there is one order of all operations that explains the result of each read and keeps
-//! every operation that ended before another one began ahead of it.
+//! Linearizability of registers: there is a total order of all operations that explains the result of each read, and in
+//! which an operation that completed before another one started comes first.
 //!
-//! The search is that of Wing and Gong with Lowe's memory: choose an operation that may come next, continue, go back
-//! when no operation fits, and never examine the same set of chosen operations with the same value twice. Each register
-//! is checked separately, which is equivalent to checking all together. We have our own implementation because the
-//! available crates support neither operations with an unknown outcome nor a limit on the search. For a register, some
-//! steps need no search:
+//! The search is Wing and Gong's algorithm with Lowe's memoization: choose an operation that may come next, continue,
+//! backtrack when no operation fits, and never examine the same set of chosen operations with the same value twice.
+//! Each register is checked separately, which is equivalent to checking all together. The checker is implemented here
+//! because the available crates support neither operations with an unknown outcome nor a limit on the search. For a
+//! register, some steps need no search:
 //!
-//! - A read that returns the current value can be chosen at once: it changes nothing, so it cannot rule out an order.
+//! - A read that returns the current value can be chosen immediately: it changes nothing, so it cannot rule out an
+//!   order.
 //! - A write of unknown outcome whose value was never read can be left out: an order with it is also an order without
 //!   it.
 //! - If a value was written only once, that write must have happened before the first read of the value ended.
@@ -31,7 +32,7 @@ pub enum Action {
     Read(Option<String>),
 }
 
-/// An operation on a register, with its times, which count from a common start.
+/// An operation on a register, with its times, measured from a common origin.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Operation {
     /// Name of the register.
@@ -60,7 +61,7 @@ impl fmt::Display for Operation {
     }
 }
 
-/// Statistics of the search.
+/// Search statistics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Figures {
     /// Number of registers with operations.
@@ -69,7 +70,7 @@ pub struct Figures {
     pub ordered: usize,
     /// Number of writes of unknown outcome that were read.
     pub unknown_seen: usize,
-    /// Number of operations that were tried at a place in the order.
+    /// Number of attempts to place an operation in the order.
     pub steps: u64,
 }
 
@@ -94,17 +95,17 @@ pub enum Failure {
 pub struct Violation {
     /// Name of the register.
     pub register: String,
-    /// Number of its operations, by the time when they ended, before the first one that fits nowhere.
+    /// Number of the register's operations, in order of completion, before the first one that cannot be ordered.
     pub prefix: usize,
-    /// The operations among them that contradict each other, in the order of sending: without any one of these reads,
-    /// the rest can be ordered.
+    /// The operations in that prefix that contradict each other, in the order in which they were sent. Removing any one
+    /// of the reads makes the rest linearizable.
     pub operations: Vec<Operation>,
 }
 
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Violation { register, prefix, operations } = self;
-        write!(f, "register {register} is not linearizable: after {prefix} operations no order fits these:")?;
+        write!(f, "register {register} is not linearizable: after {prefix} operations, these have no valid order:")?;
         for operation in operations {
             write!(f, "\n  {operation}")?;
         }
@@ -144,7 +145,7 @@ pub fn check(history: &[Operation], steps_max: u64) -> Result<Figures, Failure> 
     Ok(figures)
 }
 
-/// An operation, as the search needs it.
+/// An operation, reduced to what the search needs.
 #[derive(Clone, Copy, Debug)]
 struct Span {
     /// Index among the operations of the register.
@@ -157,8 +158,8 @@ struct Span {
     ends: Duration,
 }
 
-/// Returns the operations that need a place in the order, by the time when they were sent, with the time by which they
-/// must have happened.
+/// Returns the operations that must be ordered, sorted by send time, each with the time by which it must have taken
+/// effect.
 fn spans(operations: &[&Operation]) -> Vec<Span> {
     let mut numbers: HashMap<&str, u32> = HashMap::new();
     let mut writes_of: HashMap<u32, usize> = HashMap::new();
@@ -169,7 +170,7 @@ fn spans(operations: &[&Operation]) -> Vec<Span> {
             Action::Write(value) => (true, Some(value)),
             Action::Read(value) => (false, value.as_ref()),
         };
-        let new = u32::try_from(numbers.len() + 1).expect("fewer operations than u32 has numbers");
+        let new = u32::try_from(numbers.len() + 1).expect("the number of operations fits in u32");
         let value = value.map_or(0, |value| *numbers.entry(value).or_insert(new));
         if write {
             *writes_of.entry(value).or_default() += 1;
@@ -184,19 +185,20 @@ fn spans(operations: &[&Operation]) -> Vec<Span> {
     }
     all.retain(|span| span.ends != Duration::MAX || (span.write && first_read.contains_key(&span.value)));
     for span in all.iter_mut().filter(|span| span.ends == Duration::MAX && writes_of[&span.value] == 1) {
-        // A read that ended before the write was sent is a violation; even then a write must not end before it begins.
+        // A read that completed before the write was sent is a violation, but even then the write must not end before
+        // it starts.
         span.ends = first_read[&span.value].max(span.sent_at);
     }
     all.sort_by_key(|span| (span.sent_at, span.ends));
     all
 }
 
-/// Returns the smallest subset of the operations that has no order, either.
+/// Returns a minimal subset of the operations that is still not linearizable.
 fn smallest_violation(register: &str, operations: &[&Operation], steps_max: u64) -> Violation {
     let has_no_order =
         |part: &[&Operation]| search::order(&spans(part), steps_max).0 == search::SearchResult::None;
-    // Look at the state at some moment: operations that had ended, and running writes, whose outcome was unknown then.
-    // If there is no order at one moment, there is none later, so a binary search finds the first such moment.
+    // Cut the history at a point in time: keep the completed operations, and treat writes in flight as having an
+    // unknown outcome. If one cut has no order, no later cut has one, so a binary search finds the first such point.
     let at = |moment: Duration| -> Vec<Operation> {
         let requests = operations.iter().filter(|operation| operation.sent_at <= moment);
         requests

@@ -1,10 +1,10 @@
-//! The subscriber is notified of every stored change at least once, and of each for the first time in stored order.
+//! The subscriber is notified of every stored change at least once, and first deliveries are in stored order.
 
 use std::collections::HashSet;
 
 use crate::subscriber::Notification;
 
-/// Compares the accepted notifies (answered 2xx) of one subscription, in order of arrival, with the instances stored
+/// Compares one subscription's accepted notifications (2xx response), in order of arrival, with the instances stored
 /// since the subscription was created, in order. Returns the number of contents that arrived more than once.
 ///
 /// # Errors
@@ -39,7 +39,7 @@ fn check_contents(received: &[String], stored: &[String]) -> Result<usize, Strin
         .map(|content| format!("{content} was never notified"))
         .collect();
     let invented = firsts.iter().filter(|content| !stored_set.contains(content.as_str()));
-    violations.extend(invented.map(|content| format!("{content} was notified and is not stored")));
+    violations.extend(invented.map(|content| format!("{content} was notified but is not stored")));
     let arrived = firsts.iter().filter(|content| stored_set.contains(content.as_str()));
     let expected = stored.iter().filter(|content| received_set.contains(content.as_str()));
     if let Some((arrived, expected)) =
@@ -60,11 +60,11 @@ mod tests {
     }
 
     #[test]
-    fn each_violation_is_seen() {
+    fn each_violation_is_detected() {
         assert_eq!(check_text("a b b c", "a b c"), Ok(1));
-        assert_eq!(check_text("a b a c", "a b c"), Ok(1), "a repetition may come late");
+        assert_eq!(check_text("a b a c", "a b c"), Ok(1), "a duplicate may arrive late");
         assert_eq!(check_text("a c", "a b c"), Err("b was never notified".to_owned()));
         assert_eq!(check_text("b a", "a b"), Err("b was notified before a".to_owned()));
-        assert_eq!(check_text("a z", "a"), Err("z was notified and is not stored".to_owned()));
+        assert_eq!(check_text("a z", "a"), Err("z was notified but is not stored".to_owned()));
     }
 }

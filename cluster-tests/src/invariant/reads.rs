@@ -24,20 +24,20 @@ pub fn check(history: &[Write], reads: &[Read]) -> Result<(), String> {
     let mut violations = Vec::new();
     for read in reads {
         let Some(index) = history.iter().position(|write| write.content == read.content) else {
-            violations.push(format!("a read gave {:?}, which nobody wrote", read.content));
+            violations.push(format!("a read returned {:?}, which was never written", read.content));
             continue;
         };
         if history[index].sent_at > read.answered_at {
-            violations.push(format!("a read gave {} before it was written", read.content));
+            violations.push(format!("a read returned {} before it was written", read.content));
         }
         let newest = history
             .iter()
             .rposition(|write| write.answer == Answer::Acknowledged && write.answered_at < read.sent_at);
         if let Some(newest) = newest.filter(|&newest| newest > index) {
-            // A write without a response may have been carried out late, after a newer one.
+            // A write without a response may have been applied late, after a newer one.
             if history[index].answer == Answer::Acknowledged {
                 violations.push(format!(
-                    "a read gave {} although {} was acknowledged {:?} before it began",
+                    "a read returned {} although {} was acknowledged {:?} before the read started",
                     read.content,
                     history[newest].content,
                     read.sent_at - history[newest].answered_at
@@ -54,7 +54,7 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn each_violation_is_seen() {
+    fn each_violation_is_detected() {
         let start = Instant::now();
         let at = |ms: u64| start + Duration::from_millis(ms);
         let write = |content: &str, sent, answered| Write {
@@ -71,10 +71,10 @@ mod tests {
                 &[Read { sent_at: at(sent), answered_at: at(answered), content: content.to_owned() }],
             )
         };
-        assert_eq!(read("a", 15, 30), Ok(()), "b was under way");
+        assert_eq!(read("a", 15, 30), Ok(()), "b was in flight");
         assert_eq!(read("b", 15, 30), Ok(()));
-        assert!(read("a", 25, 30).unwrap_err().contains("a read gave a although b was acknowledged"));
+        assert!(read("a", 25, 30).unwrap_err().contains("a read returned a although b was acknowledged"));
         assert!(read("b", 2, 5).unwrap_err().contains("before it was written"));
-        assert!(read("z", 2, 5).unwrap_err().contains("nobody wrote"));
+        assert!(read("z", 2, 5).unwrap_err().contains("was never written"));
     }
 }

@@ -11,14 +11,14 @@ pub struct Replica {
     pub node: usize,
     /// Term and index of the last applied entry.
     pub last_applied: (u64, u64),
-    /// Size of the content in octets.
+    /// Size of the content in bytes.
     pub bytes: u64,
     /// Checksum of the content.
     pub checksum: u32,
 }
 
-/// Returns true if the replicas can be compared. A copy that was made during a write has the changed keys twice, so a
-/// difference counts only if the previous copies were the same.
+/// Returns true if the replicas can be compared. A copy that is made during a write contains the changed keys twice, so
+/// a difference counts only if each copy is unchanged since `previous`.
 pub fn are_comparable(replicas: &[Replica], previous: &[Replica]) -> bool {
     are_at_rest(replicas) && (check(replicas).is_ok() || replicas == previous)
 }
@@ -30,7 +30,7 @@ fn are_at_rest(replicas: &[Replica]) -> bool {
         .all(|of_group| of_group.iter().all(|replica| replica.last_applied == of_group[0].last_applied))
 }
 
-/// Compares replicas that have applied the same entry. Returns the number of compared octets, over all groups.
+/// Compares replicas that have applied the same entry. Returns the number of bytes compared, over all groups.
 ///
 /// # Errors
 /// Every group whose replicas differ, one per line.
@@ -41,7 +41,7 @@ pub fn check(replicas: &[Replica]) -> Result<u64, String> {
         let content = |replica: &Replica| (replica.last_applied, replica.bytes, replica.checksum);
         if of_group.iter().any(|replica| content(replica) != content(of_group[0])) {
             let each = of_group.iter().map(|Replica { node, last_applied: at, bytes, checksum, .. }| {
-                format!("node-{node} has {bytes} octets ({checksum:08x}) at {at:?}")
+                format!("node-{node} has {bytes} bytes ({checksum:08x}) at {at:?}")
             });
             violations
                 .push(format!("replicas of group {group} differ: {}", each.collect::<Vec<_>>().join(", ")));
@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_violation_is_seen() {
+    fn each_violation_is_detected() {
         let replica = |group, node, index, checksum| Replica {
             group,
             node,
@@ -78,7 +78,7 @@ mod tests {
         let behind = [replica(1, 0, 7, 5), replica(1, 1, 6, 5)];
         assert!(!are_at_rest(&behind) && check(&behind).is_err());
         let other = check(&[replica(1, 0, 7, 5), replica(1, 1, 7, 6), replica(2, 0, 9, 6)]).unwrap_err();
-        assert!(other.contains("group 1 differ: node-0 has 10 octets (00000005)"), "{other}");
+        assert!(other.contains("group 1 differ: node-0 has 10 bytes (00000005)"), "{other}");
         assert!(!other.contains("group 2"));
         let different = [replica(1, 0, 7, 5), replica(1, 1, 7, 6)];
         assert!(are_comparable(&same, &[]) && !are_comparable(&behind, &behind));

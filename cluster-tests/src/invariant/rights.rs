@@ -1,15 +1,15 @@
-//! A change of an accessRight takes effect everywhere within a time limit after its acknowledgement, both for granted
-//! and for revoked permissions.
+//! An accessRight update takes effect everywhere within a bounded time after its acknowledgement, both for granted and
+//! for revoked permissions.
 
 use std::time::Duration;
 
-/// A change of the readers' permission. Changes were made in sequence, each conditional on the previous version: one
-/// without a response was carried out before the next one, or never.
+/// A change to the readers' permission. Changes are sequential, each conditional on the previous version, so a change
+/// without a response was applied before the next one or never.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Change {
     /// True if the change grants the permission.
     pub allows: bool,
-    /// Time of the request, counted from a common start.
+    /// Time of the request, measured from a common origin.
     pub sent_at: Duration,
     /// Time of the acknowledgement.
     pub acknowledged_at: Option<Duration>,
@@ -18,7 +18,7 @@ pub struct Change {
 /// An attempt to read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadAttempt {
-    /// True if it was allowed.
+    /// True if the read was allowed.
     pub allowed: bool,
     /// Time of the request.
     pub sent_at: Duration,
@@ -26,17 +26,17 @@ pub struct ReadAttempt {
     pub answered_at: Duration,
 }
 
-/// Result of a check without violations: attempts with only one correct result.
+/// Result of a check without violations. Counts only the attempts that had a single correct outcome.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
-    /// Number of readers that had to be refused and were.
+    /// Number of reads that were correctly denied.
     pub shut_out: usize,
-    /// Number of readers that had to be allowed and were.
+    /// Number of reads that were correctly allowed.
     pub let_in: usize,
 }
 
-/// Checks each attempt that began more than `bound` after a change was acknowledged, and ended before a change to the
-/// contrary was sent.
+/// Checks each attempt that started more than `bound` after a change was acknowledged, and completed before the
+/// opposite change was sent.
 ///
 /// # Errors
 /// A description of every violation, one per line.
@@ -58,8 +58,8 @@ pub fn check(changes: &[Change], attempts: &[ReadAttempt], bound: Duration) -> R
             (true, true) => summary.let_in += 1,
             (false, false) => summary.shut_out += 1,
             (_, let_in) => violations.push(format!(
-                "a reader was {} at {:?}, {:?} after the opposite was acknowledged",
-                if let_in { "let in" } else { "shut out" },
+                "a read was {} at {:?}, {:?} after the opposite change was acknowledged",
+                if let_in { "allowed" } else { "denied" },
                 attempt.sent_at,
                 attempt.sent_at - changes[last].acknowledged_at.unwrap_or_default(),
             )),
@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_violation_is_seen() {
+    fn each_violation_is_detected() {
         let ms = Duration::from_millis;
         let change = |allows, sent, acknowledged: Option<u64>| Change {
             allows,
@@ -97,11 +97,11 @@ mod tests {
         let shut_out = Ok(Summary { let_in: 0, shut_out: 1 });
         assert_eq!(look(true, 1_500, 1_510), let_in);
         assert_eq!(look(true, 4_000, 4_005), Ok(Summary::default()), "within the bound");
-        assert!(look(true, 4_011, 4_020).unwrap_err().contains("let in at 4.011s, 1.001s after"));
+        assert!(look(true, 4_011, 4_020).unwrap_err().contains("allowed at 4.011s, 1.001s after"));
         assert_eq!(look(false, 4_011, 4_020), shut_out);
-        assert!(look(false, 1_500, 1_510).unwrap_err().contains("shut out"));
-        assert_eq!(look(false, 1_500, 3_001), Ok(Summary::default()), "the next change was under way");
-        assert_eq!(look(true, 7_000, 7_010), Ok(Summary::default()), "nobody knows whether it was allowed");
+        assert!(look(false, 1_500, 1_510).unwrap_err().contains("denied"));
+        assert_eq!(look(false, 1_500, 3_001), Ok(Summary::default()), "the next change was in flight");
+        assert_eq!(look(true, 7_000, 7_010), Ok(Summary::default()), "the outcome of the grant is unknown");
         assert!(look(true, 11_000, 11_010).is_err(), "but not after the next change");
     }
 }

@@ -1,4 +1,4 @@
-//! Reads what a container holds, in as many requests as it takes.
+//! Reads the contents of a container, in as many requests as needed.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +10,7 @@ use crate::{body, subscriber};
 /// Returns the contents of a container's instances in stored order.
 ///
 /// # Errors
-/// The unexpected response.
+/// The cluster returns an unexpected response, or none.
 pub async fn stored(device: &mut Device, collection: &str) -> Result<Vec<String>, String> {
     let all = get(device, collection).await?;
     if !is_too_much(&all) {
@@ -18,7 +18,7 @@ pub async fn stored(device: &mut Device, collection: &str) -> Result<Vec<String>
     }
     let oldest = creation_time(device, &format!("{collection}/oldest")).await?;
     let latest = creation_time(device, &format!("{collection}/latest")).await?;
-    // Both ends of a span are outside of it. The spans that are left, the oldest last.
+    // Time ranges that remain to be read, the oldest last. Both bounds are exclusive.
     let mut spans = vec![(oldest - 1, latest + 1)];
     let mut instances = Vec::new();
     while let Some((after, before)) = spans.pop() {
@@ -35,10 +35,10 @@ pub async fn stored(device: &mut Device, collection: &str) -> Result<Vec<String>
     Ok(instances)
 }
 
-/// Like [`stored`], repeated until it succeeds.
+/// Like [`stored`], but retries until it succeeds.
 ///
 /// # Panics
-/// That takes longer than `within`.
+/// No attempt succeeds within `within`.
 pub async fn stored_within(device: &mut Device, collection: &str, within: Duration) -> Vec<String> {
     let until = Instant::now() + within;
     loop {
@@ -57,7 +57,7 @@ async fn get(device: &mut Device, path: &str) -> Result<Reply, String> {
     device.retrieve(path).await.map_err(|error| error.to_string())
 }
 
-/// Tells whether the instances are more than one answer may list.
+/// Returns true if there are too many instances for one response.
 fn is_too_much(reply: &Reply) -> bool {
     reply.status == 403 && String::from_utf8_lossy(&reply.body).contains("narrow it with createdAfter")
 }
@@ -66,7 +66,7 @@ fn contents(path: &str, reply: &Reply) -> Result<Vec<String>, String> {
     ok(path, reply).map(|()| subscriber::contents(reply.text()))
 }
 
-/// Returns when the instance at this path was created, in milliseconds.
+/// Returns the creation time of the instance at this path, in milliseconds.
 async fn creation_time(device: &mut Device, path: &str) -> Result<i64, String> {
     let reply = get(device, path).await?;
     ok(path, &reply)?;

@@ -1,9 +1,9 @@
-//! `load compare attack`: the effect of attacks on an edge on honest clients of mIa, and the responses to the
+//! `load compare attack`: how attacks on an edge affect legitimate mIa clients, and how the edge responds to the
 //! attackers.
 //!
-//! Honest clients use the address 127.0.0.1: some with persistent connections, some with a new connection for each
-//! request, both on a fixed schedule. Attackers use 127.0.0.2, because limits are per source. They run in a separate
-//! thread, and their CPU time is included in the figures.
+//! Legitimate clients connect from 127.0.0.1 on a fixed schedule: some over persistent connections, some over a new
+//! connection per request. Attackers use 127.0.0.2, because limits apply per source address. The attackers run in a
+//! separate thread, and their CPU usage affects the figures.
 
 mod attackers;
 
@@ -20,21 +20,21 @@ use cluster_tests::http::Connection;
 use self::attackers::{Attack, Attackers};
 use banyan_testkit::certificates::Factory;
 
-/// Number of connections of each kind of honest clients.
+/// Number of connections for each kind of legitimate client.
 const CONNECTIONS: usize = 16;
-/// Number of containers of honest clients.
+/// Number of containers that legitimate clients use.
 const CONTAINERS: usize = 16;
 const BYTES: usize = 256;
-/// Pause between two rows, so that the attackers' leftovers disappear.
+/// Delay between two rows, during which the edge cleans up after the previous attack.
 const REST: Duration = Duration::from_secs(3);
 const CONNECT_WITHIN: Duration = Duration::from_secs(10);
-/// Longer than a response to an honest client should take.
+/// Response timeout, longer than any legitimate request should take.
 const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 
-/// Measures honest clients before, during each attack, and after all attacks, and prints the table.
+/// Measures legitimate clients before, during and after the attacks, and prints the table.
 ///
 /// # Errors
-/// The cluster refuses honest requests.
+/// The cluster rejects legitimate requests.
 pub(crate) async fn run(folder: &Path, duration: Duration, per_second: f64) -> Result<(), String> {
     let factory = Factory::new();
     let strangers = Factory::with_name("strangers");
@@ -50,7 +50,7 @@ pub(crate) async fn run(folder: &Path, duration: Duration, per_second: f64) -> R
     let cluster = Cluster::start(binaries::build(), config).await;
     let edge = cluster.edges()[0].clone();
     println!(
-        "nodes and edge: {:?}; honest clients: {per_second} requests a second of each kind",
+        "nodes and edge: {:?}; legitimate clients: {per_second} requests/s of each kind",
         cluster.pids()
     );
     let containers: Rc<[Container]> = set_up(&edge, "honest", CONTAINERS, BYTES).await?.into();
@@ -74,12 +74,12 @@ pub(crate) async fn run(folder: &Path, duration: Duration, per_second: f64) -> R
         tokio::time::sleep(REST).await;
     }
     println!("{}", row("after all", &honest.measure(duration).await, &before));
-    println!("\nwhat attackers were told:\n{}", answers.join("\n"));
+    println!("\nresponses to the attackers:\n{}", answers.join("\n"));
     Ok(())
 }
 
 struct HonestClients {
-    /// These connections exist since before the first attack.
+    /// Clients whose connections were opened before the first attack.
     persistent: Vec<HttpWorker>,
     reconnecting: Vec<ReconnectingClient>,
     per_second: f64,
@@ -123,7 +123,7 @@ impl Worker for ReconnectingClient {
     async fn step(&mut self) -> Result<(), String> {
         let mut connection = Connection::open(&self.edge, CONNECT_WITHIN).await.map_err(|e| e.to_string())?;
         let answer = tokio::time::timeout(ANSWER_WITHIN, connection.send(&self.request, false)).await;
-        match answer.map_err(|_| "no answer in time")?.map_err(|e| e.to_string())?.status {
+        match answer.map_err(|_| "response timeout")?.map_err(|e| e.to_string())?.status {
             200 => Ok(()),
             status => Err(format!("status {status}")),
         }
@@ -149,7 +149,7 @@ fn row(name: &str, during: &HonestMeasurements, before: &HonestMeasurements) -> 
         ratio(&during.reconnecting, &before.reconnecting),
         during.persistent.failed() + during.reconnecting.failed(),
     );
-    for (kind, measurement) in [("standing", &during.persistent), ("new", &during.reconnecting)] {
+    for (kind, measurement) in [("persistent", &during.persistent), ("new", &during.reconnecting)] {
         if measurement.failed() > 0 {
             line.push_str(&format!("\nerrors of {name}, {kind} connections: {:?}", measurement.errors));
         }

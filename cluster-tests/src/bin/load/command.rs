@@ -1,5 +1,5 @@
-//! Command and control: an operator writes a command into a container, and the subscribed device is notified. A request
-//! ends when the notify has arrived.
+//! Command and control: an operator writes a command to a container, and the subscribed device is notified. A request
+//! is complete when the notification arrives.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -20,12 +20,12 @@ use cluster_tests::fake::Server;
 /// maxNrOfInstances of the containers for commands.
 const COMMANDS_MAX: u64 = 100;
 const NOTIFY_WITHIN: Duration = Duration::from_secs(30);
-/// Pause after a command without a response, which may still be carried out.
+/// Delay after a failed command, which may still be executed.
 const AFTER_FAILURE: Duration = Duration::from_secs(1);
 
-/// Devices that have subscribed to their commands, all in this process.
+/// In-process devices that have subscribed to their commands.
 pub(crate) struct Devices {
-    /// Receives the notifies for all devices.
+    /// Receives the notifications for all devices.
     _server: Server,
     edges: Vec<String>,
     containers: Vec<Container>,
@@ -33,11 +33,11 @@ pub(crate) struct Devices {
 }
 
 impl Devices {
-    /// Creates this number of devices, each with its own application. `address`: address of this machine at which the
-    /// edges reach the devices.
+    /// Creates `count` devices, each with its own application. `address` is the local address at which the edges can
+    /// reach the devices.
     ///
     /// # Errors
-    /// The unexpected response of the cluster.
+    /// The cluster returns an unexpected response.
     pub(crate) async fn subscribed(
         count: usize,
         edges: &[String],
@@ -51,7 +51,7 @@ impl Devices {
             let counted = Arc::clone(&counted);
             async move {
                 let device = request.uri().path().trim_start_matches('/').parse().ok();
-                // An incomplete notify does not count, and is sent again.
+                // An incomplete notification is not counted, because the edge resends it.
                 if request.into_body().collect().await.is_ok()
                     && let Some(device) = device.and_then(|device: usize| counted.get(device))
                 {
@@ -68,7 +68,7 @@ impl Devices {
             let owner = container.path.trim_end_matches("/containers/data");
             let subscriptions = format!("{}/contentInstances/subscriptions", container.path);
             let contact = format!("http://{}/{device}", server.authority);
-            // The subscription of an earlier run with this name has another port.
+            // An earlier run with the same name may have left a subscription to a different port.
             let mut subscriber = Device::new([edges[0].as_str()], owner);
             let reply = subscriber.delete(&format!("{subscriptions}/device")).await;
             reply.map_err(|error| format!("DELETE {subscriptions}/device: {error}"))?;
@@ -79,18 +79,18 @@ impl Devices {
             }
             containers.push(container);
         }
-        // The first notify has the current content of the container.
+        // The first notification carries the current content of the container.
         for device in arrived.iter() {
             let mut notified = device.subscribe();
             let first = timeout(NOTIFY_WITHIN, notified.wait_for(|arrived| *arrived > 0)).await;
             if first.is_err() {
-                return Err(format!("no notify came to {address}"));
+                return Err(format!("no notification arrived at {address}; check that the edges can reach --contact"));
             }
         }
         Ok(Devices { _server: server, edges: edges.to_owned(), containers, arrived })
     }
 
-    /// Returns operators, each with one of the devices.
+    /// Returns `count` operators, one per device.
     pub(crate) fn operators(&self, count: usize, seed: u64) -> Vec<Operator> {
         let all = self.containers.iter().zip(self.arrived.iter()).take(count).enumerate();
         all.flat_map(|(at, (container, arrived))| {
@@ -105,7 +105,7 @@ impl Devices {
     }
 }
 
-/// An operator that sends commands to one device, one after the other.
+/// An operator that sends commands to one device sequentially.
 pub(crate) struct Operator {
     worker: HttpWorker,
     arrived: watch::Receiver<u64>,
@@ -126,6 +126,6 @@ impl Worker for Operator {
             return Ok(());
         }
         self.expected = *self.arrived.borrow();
-        Err("no notify in time".to_owned())
+        Err("notification timeout".to_owned())
     }
 }

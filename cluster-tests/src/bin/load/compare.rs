@@ -1,30 +1,30 @@
-//! `load compare`: starts three nodes, an edge, three etcd members and an idle HTTP server, all on the loopback
-//! interface and with their data on one disk, and prints comparisons measured in one run, because the speed of the host
+//! `load compare`: starts three nodes, an edge, three etcd members and a no-op HTTP server, all on the loopback
+//! interface and with their data on one disk. Each comparison is measured within one run, because the host's speed
 //! drifts between runs.
 //!
-//! - `rates`: creates, and reads of latest, with several numbers of connections, beside etcd's puts and the idle
-//!   server (`rates`);
-//! - `flat`: creates and reads in containers with few and with many instances, as ratios (`flat`);
+//! - `rates`: creates and reads of `latest` at several connection counts, compared with etcd puts and the no-op server
+//!   (`rates`);
+//! - `flat`: creates and reads in small and large containers, as ratios (`flat`);
 //! - `slow-subscriber`: the producer's latency without and with a subscriber that takes 500 ms to respond
 //!   (`slow_subscriber`);
-//! - `catch-up`: how a node catches up that was away during many writes, and how long it takes (`catch_up`).
+//! - `catch-up`: how, and how fast, a node catches up after missing many writes (`catch_up`).
 //!
-//! The following tables only run on request, all but `discovery` in their own clusters:
+//! The following tables are opt-in. All except `discovery` and `readings` start their own clusters:
 //!
 //! - `discovery`: discoveries, creates and listings among few and many resources (`discovery`);
-//! - `readings`: what a value costs that is sent over MQTT, in a batch, again or to observers, and reading the newest
-//!   (`readings`);
-//! - `idle`: the cost of many shards without requests (`idle`);
+//! - `readings`: the cost of a value that is sent over MQTT, batched, resent or watched, and of reading the newest
+//!   values (`readings`);
+//! - `idle`: the cost of many idle shards (`idle`);
 //! - `overload`: ten times the load that the cluster can handle (`overload`);
-//! - `attack`: honest clients before and during attacks on the edge (`attack`);
-//! - `onem2m`: creates by oneM2M beside those by ETSI M2M (`onem2m`);
-//! - `failover`: the time without successful writes after the leader was killed, beside etcd (`failover`);
+//! - `attack`: legitimate clients before and during attacks on the edge (`attack`);
+//! - `onem2m`: oneM2M creates compared with ETSI M2M creates (`onem2m`);
+//! - `failover`: the write outage after the leader is killed, compared with etcd (`failover`);
 //! - `members`: the effect on clients while nodes join, leave and restart (`members`);
-//! - `nodes`: the growth to many nodes, their cost without requests, a kill and a restart (`nodes`);
-//! - `applications`: start, discovery, backup and restore with many applications (`discovery::applications`);
-//! - `tracing`: the cost of traces (`tracing`).
+//! - `nodes`: scaling out to many nodes, their idle cost, a kill and a restart (`nodes`);
+//! - `applications`: startup, discovery, backup and restore with many applications (`discovery::applications`);
+//! - `tracing`: the overhead of tracing (`tracing`).
 //!
-//! Everything that it starts ends with it.
+//! All child processes exit with the load generator.
 
 mod catch_up;
 mod flat;
@@ -56,35 +56,36 @@ const ROUNDS: usize = 3;
 /// A comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Table {
-    /// Requests per second, compared with etcd and an idle server.
+    /// Requests per second, compared with etcd and a no-op HTTP server.
     Rates,
-    /// A container with few instances compared with one with many.
+    /// A container with few instances compared with one that has many.
     Flat,
     /// The effect of a subscriber that takes 500 ms to respond.
     SlowSubscriber,
-    /// The catch-up of a node that was away.
+    /// How fast a node catches up after missing many writes.
     CatchUp,
-    /// Discoveries, creates and listings among few and many resources; only on request.
+    /// Discoveries, creates and listings among few and many resources; opt-in.
     Discovery,
-    /// Values over MQTT, in batches, sent again, observed, and the newest of a large container; only on request.
+    /// Values that are sent over MQTT, batched, resent or watched, and reads of the newest values in a large container;
+    /// opt-in.
     Readings,
-    /// Honest clients while an edge is attacked; only on request.
+    /// Legitimate clients while an edge is under attack; opt-in.
     Attack,
-    /// The cost of `--shards` shards without requests; only on request.
+    /// The cost of `--shards` idle shards; opt-in.
     Idle,
-    /// Ten times the load that a throttled cluster can handle, on `--flood` connections; only on request. Needs root.
+    /// Ten times the load that a throttled cluster can handle, on `--flood` connections; opt-in. Requires root.
     Overload,
-    /// The time without writes after `--kills` kills of the leader, compared with etcd; only on request.
+    /// The write outage after each of `--kills` leader kills, compared with etcd; opt-in.
     Failover,
-    /// Creates by oneM2M and by ETSI M2M in turn; only on request.
+    /// oneM2M creates compared with ETSI M2M creates; opt-in.
     Onem2m,
-    /// Creates while no request, one percent of the requests, or all are traced; only on request.
+    /// Creates with 0%, 1% and 100% of the requests traced; opt-in.
     Tracing,
-    /// A cluster that grows from three nodes to five, shrinks again, and is restarted node by node; only on request.
+    /// Scaling from three nodes to five and back, followed by a rolling restart; opt-in.
     Members,
-    /// A cluster that grows from three nodes to `--nodes`, rests, loses one and starts again; only on request.
+    /// A cluster that grows from three nodes to `--nodes`, idles, loses a node and restarts; opt-in.
     Nodes,
-    /// Start, discovery, backup and restore of a node with `--applications` applications; only on request.
+    /// Startup, discovery, backup and restore of a node with `--applications` applications; opt-in.
     Applications,
 }
 
@@ -94,7 +95,7 @@ pub(crate) struct Options {
     /// Tables to print (default: rates, flat, slow-subscriber, catch-up).
     #[arg(value_enum)]
     tables: Vec<Table>,
-    /// Numbers of connections for the rows of `rates`.
+    /// Connection counts for the rows of `rates`.
     #[arg(short, long, value_delimiter = ',', default_value = "1,16,64,256")]
     pub(super) connections: Vec<usize>,
     /// Seconds per row.
@@ -109,47 +110,48 @@ pub(crate) struct Options {
     /// Number of shards of the cluster.
     #[arg(long, default_value_t = 16)]
     shards: u64,
-    /// Number of instances in the small and the large container of `flat`, and in the one of `readings`.
+    /// Number of instances in the small and the large container of `flat`. `readings` uses the larger number.
     #[arg(long, value_delimiter = ',', default_value = "1000,500000")]
     instances: Vec<u64>,
-    /// Number of writes that the node of `catch-up` misses.
+    /// Number of writes that the stopped node misses in `catch-up`.
     #[arg(long, default_value_t = 100_000)]
     missed: u64,
-    /// Numbers of resources for `discovery`, one after the other; the searched ones are among the first.
+    /// Resource counts for `discovery`, measured in turn. The matching resources are created in the first step.
     #[arg(long, value_delimiter = ',', default_value = "20000,200000")]
     resources: Vec<u64>,
     /// Number of nodes for `nodes`.
     #[arg(long, default_value_t = 24)]
     nodes: usize,
-    /// Numbers of applications for `applications`, one after the other.
+    /// Application counts for `applications`, measured in turn.
     #[arg(long, value_delimiter = ',', default_value = "50000,500000")]
     applications: Vec<u64>,
-    /// Number of applications that `applications` then founds a cluster with, by copying the last one in its backup.
+    /// Number of applications in an additional cluster, which `applications` restores from a backup filled with copies
+    /// of the last application.
     #[arg(long)]
     copied: Option<u64>,
-    /// Requests per second of each kind of honest clients in `attack`; should be well below the machine's capacity.
+    /// Requests per second for each kind of legitimate client in `attack`; should be well below the machine's capacity.
     #[arg(long, default_value_t = 200.0)]
     honest_rate: f64,
     /// Number of connections for `overload`; should exceed the number of requests that the edges admit.
     #[arg(long, default_value_t = 9_000)]
     flood: usize,
-    /// Number of kills of each leader in `failover`.
+    /// Number of leader kills per cluster in `failover`.
     #[arg(long, default_value_t = 50)]
     kills: u64,
-    /// Maximum number of HTTP/2 connections to etcd, which the puts in flight share. One to each member suits etcd
-    /// best: with a connection for each put it reached half as many puts per second at 256.
+    /// Maximum number of HTTP/2 connections to etcd, shared by the puts in flight. etcd is fastest with one per member:
+    /// with one connection per put, its throughput halves at 256 concurrent puts.
     #[arg(long, default_value_t = 3)]
     pub(super) etcd_channels: usize,
-    /// Only measure etcd and the idle server, to see how fast the machine is today.
+    /// Measure only etcd and the no-op server, to gauge the machine's current speed.
     #[arg(long)]
     yardsticks_only: bool,
-    /// Skip etcd, which then need not be installed.
+    /// Skip etcd, so that it does not have to be installed.
     #[arg(long)]
     pub(super) no_etcd: bool,
-    /// Folder with the programs `banyan` and `banyan-edge` (default: build them).
+    /// Directory with the binaries `banyan` and `banyan-edge` (default: build them).
     #[arg(long)]
     programs: Option<PathBuf>,
-    /// Folder for the data (default: a temporary folder that is deleted).
+    /// Data directory (default: a temporary directory that is deleted afterwards).
     #[arg(long)]
     folder: Option<PathBuf>,
     /// Also write all rows to this file as JSON.
@@ -174,7 +176,7 @@ impl Table {
 
 impl Options {
     fn wants(&self, table: Table) -> bool {
-        // Nor are these defaults: filling a tree takes minutes, and would distort the other tables.
+        // These tables are opt-in too: filling the tree takes minutes, and would distort the other tables.
         let takes_long = matches!(table, Table::Discovery | Table::Readings);
         let by_default = self.tables.is_empty() && !takes_long && !table.is_of_its_own();
         by_default || self.tables.contains(&table)
@@ -188,7 +190,7 @@ impl Options {
 /// Runs the comparisons and prints their tables.
 ///
 /// # Errors
-/// The reason why a program could not be started or did not respond.
+/// A process fails to start or does not respond.
 pub(crate) async fn run(options: Options) -> Result<(), String> {
     if let Some(folder) = &options.programs {
         binaries::use_folder(folder);
@@ -200,7 +202,7 @@ pub(crate) async fn run(options: Options) -> Result<(), String> {
     let folder = match (&options.folder, &temporary) {
         (Some(folder), _) => folder.clone(),
         (None, Some(temporary)) => temporary.path().to_owned(),
-        (None, None) => return Err("no folder".to_owned()),
+        (None, None) => return Err("no data directory".to_owned()),
     };
     if options.yardsticks_only {
         return rates::run(&options, None, &folder).await.map(drop);

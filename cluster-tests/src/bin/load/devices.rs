@@ -1,5 +1,5 @@
-//! `load devices`: many devices that inform an edge by TR-069. In a first round each of them has just started, in a
-//! second one it informs periodically.
+//! `load devices`: many TR-069 devices that send Informs to an edge. In the first round each device has just booted; in
+//! the second it sends a periodic Inform.
 
 use std::fmt::Write;
 use std::path::PathBuf;
@@ -23,19 +23,20 @@ pub(crate) struct Options {
     /// Address of the edge's `devices.listen`.
     #[arg(long, default_value = "127.0.0.1:7547")]
     edge: String,
-    /// Number of devices. They are called box-0, box-1 and so on, and have scls of these names.
+    /// Number of devices. The devices and their scls are named box-0, box-1 and so on.
     #[arg(long, default_value_t = 10_000)]
     count: usize,
-    /// Seconds of a round, in which each device informs the edge once.
+    /// Duration of a round in seconds. Each device sends one Inform per round.
     #[arg(long, default_value_t = 60.0)]
     within: f64,
-    /// HTTP address of an edge at which the scls are created first (default: they exist).
+    /// HTTP address of an edge through which to create the scls first (default: assume that they exist).
     #[arg(long, value_name = "ADDRESS")]
     create_scls: Option<String>,
     /// Password of all devices.
     #[arg(long, default_value = "open sesame")]
     password: String,
-    /// Only write the devices' credentials, in the form of the edge's option `--credentials`. An open edge needs none.
+    /// Only write the devices' credentials, in the format of the edge's `--credentials` option. An edge in open mode
+    /// needs none.
     #[arg(long, value_name = "FILE")]
     credentials_out: Option<PathBuf>,
     /// Process ids of nodes and edges, whose CPU time and memory are reported.
@@ -49,10 +50,10 @@ pub(crate) struct Options {
     json: bool,
 }
 
-/// Lets all devices inform the edge, and prints a row for each round.
+/// Sends Informs from all devices, and prints a row for each round.
 ///
 /// # Errors
-/// The credentials cannot be written, an scl cannot be created, or an observed process has ended.
+/// The credentials cannot be written, an scl cannot be created, or an observed process has exited.
 pub(crate) async fn run(options: Options) -> Result<(), String> {
     if let Some(file) = &options.credentials_out {
         let result = std::fs::write(file, credentials(options.count, &options.password));
@@ -98,7 +99,7 @@ fn config(options: &Options, number: usize) -> Config {
     }
 }
 
-/// Returns the tables `[[credentials]]` of all devices.
+/// Returns the `[[credentials]]` tables for all devices.
 fn credentials(count: usize, password: &str) -> String {
     let mut tables = String::new();
     let password = toml::Value::from(password);
@@ -111,7 +112,7 @@ fn credentials(count: usize, password: &str) -> String {
     tables
 }
 
-/// Creates the scl of a device, in its own name. One that exists is kept.
+/// Creates a device's scl, with the device as the requestingEntity. An existing scl is kept.
 async fn create_scl(edge: &str, number: usize, password: &str) -> Result<(), String> {
     let name = name(number);
     let scl = format!(
@@ -129,7 +130,7 @@ async fn create_scl(edge: &str, number: usize, password: &str) -> Result<(), Str
     }
 }
 
-/// A device with the reason of its next Inform.
+/// A device and the event code of its next Inform.
 struct InformingDevice {
     device: CwmpBox,
     event: &'static str,
@@ -137,7 +138,7 @@ struct InformingDevice {
 
 impl Worker for InformingDevice {
     async fn step(&mut self) -> Result<(), String> {
-        // In a box of its own, because most devices have no session at the moment, and a session needs some kilobytes.
+        // Boxed, because a session future takes several kilobytes and most devices have no active session.
         let session = Box::pin(self.device.session([self.event]));
         session.await.map(drop).map_err(|error| error.to_string())
     }

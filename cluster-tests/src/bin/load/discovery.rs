@@ -2,9 +2,9 @@
 //! affected resources or on the number of all resources.
 //!
 //! One cluster is filled in two steps, with the same measurements after each. Half of the resources are in one
-//! collection; the others are in applications with a hundred resources each, which are spread over all shards. The
-//! resources that the searches find are created in the first step. All resources also have searchStrings that are not
-//! searched for.
+//! collection; the others are in applications of a hundred resources each, which are spread over all shards. The
+//! resources that match the searches are created in the first step. Every resource also has searchStrings that no
+//! search matches.
 
 pub(crate) mod applications;
 mod copies;
@@ -28,11 +28,11 @@ use cluster_tests::http::Connection;
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Number of connections that create resources.
 const FILLING: usize = 96;
-/// Number of tries for one resource before the filling is given up.
+/// Maximum number of attempts to create one resource before the fill fails.
 const TRIES: usize = 50;
-/// Number of connections that measure.
+/// Number of connections used for measurements.
 const ASKING: usize = 4;
-/// Number of alternations of a comparison after one filling.
+/// Number of times that a comparison alternates after each fill step.
 const ROUNDS: u64 = 3;
 /// Number of resources from one small application to the next.
 const STEP: u64 = 200;
@@ -52,13 +52,13 @@ struct SizeMeasurements {
 /// Fills the cluster to each size in turn, measures, and prints the results.
 ///
 /// # Errors
-/// The reason why a resource could not be created, or an unexpected response.
+/// A resource cannot be created, or a response is unexpected.
 pub(crate) async fn run(cluster: &Cluster, sizes: &[u64], duration: Duration) -> Result<Vec<Row>, String> {
     let [first, ..] = sizes else {
-        return Err("discovery needs at least one number of resources".to_owned());
+        return Err("--resources requires at least one number".to_owned());
     };
     if !sizes.is_sorted() || sizes.iter().any(|size| size % STEP != 0) {
-        return Err(format!("numbers of resources must grow, in steps of {STEP}"));
+        return Err(format!("--resources: expected ascending multiples of {STEP}, got {sizes:?}"));
     }
     let edge = cluster.edges().swap_remove(0);
     create_owner(&edge).await?;
@@ -72,7 +72,7 @@ pub(crate) async fn run(cluster: &Cluster, sizes: &[u64], duration: Duration) ->
         fill(&edge, filled..size, *first).await?;
         let took = start.elapsed();
         lines.push(format!(
-            "filled from {filled} to {size} resources in {:.1} s: {:.0} a second",
+            "filled from {filled} to {size} resources in {:.1} s: {:.0} per second",
             took.as_secs_f64(),
             (size - filled) as f64 / took.as_secs_f64()
         ));
@@ -106,7 +106,7 @@ fn ratios(measurements: &[SizeMeasurements]) -> Vec<String> {
     lines
 }
 
-/// A searchString, and the interval at which resources of the first filling have it.
+/// A searchString, and the interval at which it occurs in the resources of the first fill step.
 struct SearchTerm {
     text: &'static str,
     every: u64,
@@ -144,7 +144,7 @@ async fn create_owner(edge: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns true if the resource with this number is an application, which contains the following resources.
+/// Returns true if resource `n` is an application, which contains the resources that follow it.
 fn is_application(n: u64) -> bool {
     n % STEP == 1
 }
@@ -204,7 +204,7 @@ async fn fill(edge: &str, numbers: std::ops::Range<u64>, hits_until: u64) -> Res
     Ok(())
 }
 
-/// Repeats a create until it succeeds: a shard may be busy, or have no leader for a moment.
+/// Retries a create until it succeeds, because a shard may be busy or briefly without a leader.
 async fn create_resource(
     edge: &str,
     connection: &mut Option<Connection>,
@@ -232,7 +232,7 @@ async fn exchange(
         None => Connection::open(edge, TIMEOUT).await.map_err(|e| e.to_string())?,
     };
     let answer = tokio::time::timeout(TIMEOUT, connection.send(request, false)).await;
-    let answer = answer.map_err(|_| "no answer in time".to_owned())?.map_err(|e| e.to_string())?;
+    let answer = answer.map_err(|_| "response timeout".to_owned())?.map_err(|e| e.to_string())?;
     let response = (answer.status, String::from_utf8_lossy(answer.body).into_owned());
     if connection.is_open() {
         *idle_connection = Some(connection);
@@ -255,7 +255,8 @@ impl Worker for Asker {
     }
 }
 
-/// Measures discoveries with few and with many results, and a RETRIEVE as a reference for the machine's speed, in turn.
+/// Alternately measures discoveries with few and with many results, and a RETRIEVE as a baseline for the machine's
+/// speed.
 async fn ask(
     edge: &str,
     resources: u64,
@@ -293,7 +294,7 @@ async fn ask(
     Ok((SizeMeasurements { resources, p50: p50.to_vec() }, rows))
 }
 
-/// Measures creates in the large collection and in one that was empty, in turn.
+/// Alternately measures creates in the large collection and in an initially empty one.
 async fn create(
     edge: &str,
     resources: u64,
@@ -353,7 +354,7 @@ async fn sound_row<W: Worker>(
 ) -> Result<(Row, Measurement), String> {
     let (row, measurement) = row(what, workers, processes, duration).await?;
     match measurement.errors.first_key_value() {
-        Some((why, count)) => Err(format!("{what}: {count} times {why}")),
+        Some((why, count)) => Err(format!("{what}: {count} requests failed: {why}")),
         None => Ok((row, measurement)),
     }
 }
@@ -363,7 +364,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_filling_has_ten_and_a_hundred_to_find_in_applications_of_their_own() {
+    fn the_first_fill_has_ten_and_a_hundred_matches_in_small_applications() {
         assert_eq!((FEW.count(20_000), MANY.count(20_000)), (10, 100));
         for n in (0..20_000).filter(|n| FEW.is_at(*n) || MANY.is_at(*n)) {
             let request = creation("h", n, 20_000);

@@ -1,4 +1,4 @@
-//! etcd as a reference: three members on the loopback interface, and puts of random values through its v3 API.
+//! etcd as a baseline: three members on the loopback interface, and puts of random values through its v3 API.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -17,7 +17,7 @@ mod api;
 
 use api::{Client, PutRequest};
 
-/// On a busy machine, a killed member has needed more than 20 s.
+/// Timeout for agreeing on a leader. On a busy machine, a killed member can take more than 20 s to rejoin.
 const LEADER_WITHIN: Duration = Duration::from_secs(60);
 
 /// Three etcd processes.
@@ -73,7 +73,7 @@ impl EtcdCluster {
             }
             if Instant::now() > until {
                 let logs: String = cluster.members.iter().map(Process::log).collect();
-                return Err(std::io::Error::other(format!("etcd took no put within 20 s\n{logs}")));
+                return Err(std::io::Error::other(format!("etcd accepted no put within 20 s\n{logs}")));
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
@@ -84,10 +84,10 @@ impl EtcdCluster {
         self.members.iter().map(Process::id).collect()
     }
 
-    /// Returns the member that leads, once all three are running and agree on it.
+    /// Returns the index of the leader, once all three members are running and agree on it.
     ///
     /// # Errors
-    /// That takes longer than a minute.
+    /// The members do not agree on a leader within a minute.
     pub(crate) async fn leader(&self) -> Result<usize, String> {
         let until = Instant::now() + LEADER_WITHIN;
         loop {
@@ -113,15 +113,15 @@ impl EtcdCluster {
     /// Kills a member with SIGKILL.
     ///
     /// # Errors
-    /// Waiting fails.
+    /// Waiting for the process fails.
     pub(crate) fn kill(&mut self, member: usize) -> Result<(), String> {
         self.members[member].kill().map(drop).map_err(|error| error.to_string())
     }
 
-    /// Restarts a killed member on its own data.
+    /// Restarts a killed member with its existing data.
     ///
     /// # Errors
-    /// The program cannot be started.
+    /// The process cannot be started.
     pub(crate) fn restart(&mut self, member: usize) -> Result<(), String> {
         let process = self::member(member, &self.arguments[member], &self.folder);
         self.members[member] = process.map_err(|error| error.to_string())?;
@@ -132,7 +132,7 @@ impl EtcdCluster {
     /// members.
     ///
     /// # Errors
-    /// Never with the addresses that [`EtcdCluster::start`] made.
+    /// Cannot fail with the addresses that [`EtcdCluster::start`] generates.
     pub(crate) fn workers(
         &self,
         count: usize,

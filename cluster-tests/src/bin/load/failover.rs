@@ -1,7 +1,7 @@
-//! `load compare failover`: the time without successful writes after the leader was killed, compared with etcd.
+//! `load compare failover`: the write outage after the leader is killed, compared with etcd.
 //!
-//! Both clusters run at the same time under the same light load, and their leaders are killed in turn, so that
-//! disturbances on the machine affect both. etcd gets the election settings that are closest to ours.
+//! Both clusters run concurrently under the same light load, and their leaders are killed alternately, so that noise on
+//! the machine affects both. etcd uses the election settings that are closest to Banyan's.
 
 use std::cell::{Cell, RefCell};
 use std::path::Path;
@@ -21,20 +21,20 @@ use cluster_tests::oracle;
 
 /// Maximum number of requests in flight in each cluster.
 const WORKERS: usize = 32;
-/// Pause between two requests of a worker: most workers have no request in flight when the leader dies.
+/// Delay between a worker's requests, so that most workers have no request in flight when the leader is killed.
 const REST: Duration = Duration::from_millis(40);
-/// Time after which a worker repeats its request. If it waited for the dead leader, it would not notice that other
+/// Timeout after which a worker retries. A worker that kept waiting for the dead leader would not notice that new
 /// requests succeed.
 const PATIENCE: Duration = Duration::from_millis(250);
-/// Pause between the return of a killed member and the next kill.
+/// Delay between the recovery of a killed member and the next kill.
 const CALM: Duration = Duration::from_millis(1_500);
-/// Ours are heartbeats of 200 ms and election timeouts from 600 to 1,000 ms. etcd uses one to two times the configured
-/// timeout, which must be at least five heartbeats. With its default of 100,000 entries between two snapshots, a killed
-/// member would need longer and longer to return, and the next kill would find no majority.
+/// etcd's settings. Banyan uses heartbeats of 200 ms and election timeouts from 600 to 1,000 ms. etcd uses one to two
+/// times the configured timeout, which must be at least five heartbeats. With etcd's default of 100,000 entries between
+/// snapshots, a killed member would take ever longer to rejoin, and the next kill would lose the quorum.
 const ETCD: [&str; 6] =
     ["--heartbeat-interval", "200", "--election-timeout", "1000", "--snapshot-count", "10000"];
 
-/// Kills both leaders `kills` times and prints the times without successful writes.
+/// Kills each cluster's leader `kills` times and prints the write outages.
 ///
 /// # Errors
 /// A cluster does not start, or elects no leader.
@@ -93,7 +93,7 @@ pub(crate) async fn run(folder: &Path, kills: u64, with_etcd: bool) -> Result<()
     };
     let (outcome, created, put) =
         tokio::join!(killing, successes(&mut creates, &stop), successes(&mut puts, &stop));
-    println!("without a write after SIGKILL of the leader, {} kills each", killed[0].len());
+    println!("write outage after SIGKILL of the leader, {} kills each", killed[0].len());
     println!("| | median | 90% | longest | writes that succeeded |");
     println!("| --- | --- | --- | --- | --- |");
     for (name, killed, successes) in [("banyan", &killed[0], created), ("etcd", &killed[1], put)] {
@@ -107,11 +107,11 @@ pub(crate) async fn run(folder: &Path, kills: u64, with_etcd: bool) -> Result<()
             successes.len()
         );
     }
-    // The measurements until then are still valid.
+    // The measurements taken before an error are still valid, so the error is returned last.
     outcome
 }
 
-/// Lets all workers write until `stop` is set, and returns the times of successful writes in order.
+/// Runs all workers until `stop` is set, and returns the times of the successful writes in order.
 async fn successes<W: Worker>(workers: &mut [W], stop: &Cell<bool>) -> Vec<Instant> {
     let successes = RefCell::new(Vec::new());
     let running: FuturesUnordered<_> = workers

@@ -1,6 +1,6 @@
-//! Many gateways in one process, each behaving like a GSCL behind NAT: it makes a service connection by TLS-PSK with
-//! its Kmr, registers its SCL, polls a communicationChannel over a second channel made with Kmc, and refreshes its
-//! registration regularly.
+//! Many gateways in one process, each behaving like a GSCL behind NAT. A gateway opens a service connection over
+//! TLS-PSK with its Kmr, registers its SCL, polls a communicationChannel over a second connection secured with Kmc, and
+//! refreshes its registration periodically.
 //!
 //! The results are registrations per second, the duration of each step, and the resources that a registered gateway
 //! uses on the edges.
@@ -31,7 +31,7 @@ use crate::observe::ObservedProcesses;
 use cluster_tests::body;
 use cluster_tests::http::Connection;
 
-/// Time limit for a step.
+/// Timeout for a registration or a refresh.
 const STEP_MAX: Duration = Duration::from_secs(20);
 
 /// Options of `load gateways`.
@@ -43,16 +43,16 @@ pub(crate) struct Options {
     /// File with the gateways' root keys, written by `load gateway-keys`.
     #[arg(long)]
     keys: PathBuf,
-    /// gRPC address of a node without TLS, to which the keys are imported first.
+    /// gRPC address of a node without TLS, into which the keys are imported first.
     #[arg(long)]
     import: Option<String>,
-    /// Number of gateways that register at the same time.
+    /// Number of concurrent registrations.
     #[arg(long, default_value_t = 32)]
     at_once: usize,
     /// Seconds for which all gateways stay registered.
     #[arg(long, default_value_t = 60)]
     seconds: u64,
-    /// Seconds between two refreshes of a registration.
+    /// Seconds between refreshes of a registration.
     #[arg(long, default_value_t = 30)]
     refresh: u64,
     /// Process ids of the edges, whose CPU time and memory are reported.
@@ -66,7 +66,7 @@ pub(crate) struct KeyOptions {
     /// Number of keys.
     #[arg(long, default_value_t = 2_000)]
     count: usize,
-    /// File to write: plain text, for tests only.
+    /// Output file. The keys are written in plain text, so use them only for tests.
     file: PathBuf,
 }
 
@@ -77,7 +77,7 @@ pub(super) fn read(file: &Path) -> Result<Vec<GatewayKey>, String> {
     text.lines().map(gateway).collect()
 }
 
-/// Writes random root keys in the form that `banyan ctl keys seal` reads.
+/// Writes random root keys in the format that `banyan ctl keys seal` reads.
 ///
 /// # Errors
 /// The file cannot be written.
@@ -94,7 +94,7 @@ pub(crate) fn make_keys(options: &KeyOptions) -> Result<(), String> {
     fs::write(&options.file, lines).map_err(|error| format!("{}: {error}", options.file.display()))
 }
 
-/// A gateway in the file.
+/// One gateway's entry in the key file.
 #[derive(Clone, serde::Deserialize)]
 pub(super) struct GatewayKey {
     pub(super) node: String,
@@ -105,7 +105,7 @@ pub(super) struct GatewayKey {
 
 pub(super) type Channel = Connection<SslStream<TcpStream>>;
 
-/// Number of operations of all gateways.
+/// Operation counts over all gateways.
 #[derive(Default)]
 struct Tally {
     refreshes: AtomicU64,
@@ -129,9 +129,9 @@ pub(crate) async fn run(options: Options) -> Result<(), String> {
 
     let start = Instant::now();
     let tally = Arc::new(Tally::default());
-    // Each polls as soon as it is registered, because an edge closes new connections that stay idle.
+    // Each gateway starts polling as soon as it is registered, because an edge closes new connections that stay idle.
     let mut lives = JoinSet::new();
-    let mut steps = Histogram::<u64>::new_with_bounds(1, 60_000_000, 3).expect("sound bounds");
+    let mut steps = Histogram::<u64>::new_with_bounds(1, 60_000_000, 3).expect("constant bounds are valid");
     let mut registering = stream::iter(gateways.iter().enumerate().map(|(number, gateway)| {
         let edge = options.edges[number % options.edges.len()].clone();
         register(Arc::clone(&connector), edge, gateway.clone())
@@ -144,13 +144,13 @@ pub(crate) async fn run(options: Options) -> Result<(), String> {
     }
     drop(registering);
     let took = start.elapsed();
-    // Memory that the handshakes used is freed only after a moment.
+    // Memory from the handshakes is freed after a short delay.
     sleep(Duration::from_secs(2)).await;
     let registered = processes.sample().await.map_err(|e| e.to_string())?;
     let count = lives.len();
     let millis = |quantile| steps.value_at_quantile(quantile) as f64 / 1_000.0;
     println!(
-        "{count} gateways registered in {:.1} s: {:.0} a second at {} at once; p50 {:.1} ms, p99 {:.1} ms each \
+        "{count} gateways registered in {:.1} s: {:.0} per second at concurrency {}; p50 {:.1} ms, p99 {:.1} ms each \
          (2 handshakes, 4 requests)",
         took.as_secs_f64(),
         count as f64 / took.as_secs_f64(),
@@ -162,7 +162,7 @@ pub(crate) async fn run(options: Options) -> Result<(), String> {
         let growth = registered.resident_bytes.saturating_sub(before.resident_bytes);
         let cpu = processes.usage(&before, &registered).cpu.unwrap_or_default();
         println!(
-            "edges: {:.1} MiB more, {:.1} KiB for each of {} sessions; {:.2} ms CPU for each gateway",
+            "edges: {:.1} MiB more, {:.1} KiB for each of {} sessions; {:.2} ms CPU per gateway",
             growth as f64 / f64::from(1 << 20),
             growth as f64 / 1024.0 / (2 * count) as f64,
             2 * count,
@@ -174,7 +174,7 @@ pub(crate) async fn run(options: Options) -> Result<(), String> {
     let after = processes.sample().await.map_err(|e| e.to_string())?;
     lives.shutdown().await;
     println!(
-        "{} s with all of them: {} refreshes, {} polls answered, {} gateways lost",
+        "{} s with all gateways registered: {} refreshes, {} polls completed, {} gateways lost",
         options.seconds,
         tally.refreshes.load(Ordering::Relaxed),
         tally.polls.load(Ordering::Relaxed),
@@ -183,7 +183,7 @@ pub(crate) async fn run(options: Options) -> Result<(), String> {
     if !options.pids.is_empty() {
         let cpu = processes.usage(&registered, &after).cpu.unwrap_or_default();
         println!(
-            "edges meanwhile: {:.1}% of a core, {:.1} MiB resident",
+            "edges during that time: {:.1}% of a core, {:.1} MiB resident",
             100.0 * cpu.as_secs_f64() / options.seconds as f64,
             after.resident_bytes as f64 / f64::from(1 << 20),
         );
@@ -208,14 +208,14 @@ async fn import(node: &str, gateways: &[GatewayKey]) -> Result<(), String> {
                 ..Default::default()
             })
         });
-        let keys = keys.collect::<Option<_>>().ok_or("a key is not in hexadecimal digits")?;
+        let keys = keys.collect::<Option<_>>().ok_or("the key file contains a node id or Kmr that is not valid hexadecimal")?;
         let import = v1::ImportKeys { keys, source: "load".to_owned() };
         let question = v1::KeysQuestion { kind: Some(v1::keys_question::Kind::Import(import)) };
         let answer = admin.keys(question).await.map_err(|e| format!("{node}: {e}"))?.into_inner();
         match answer.kind {
             Some(v1::keys_answer::Kind::Imported(imported)) => {
                 if let Some(why) = imported.refused.iter().find(|why| !why.is_empty()) {
-                    return Err(format!("{node}: a key is refused: {why}"));
+                    return Err(format!("{node}: a key was rejected: {why}"));
                 }
             }
             other => return Err(format!("{node}: {other:?}")),
@@ -240,7 +240,7 @@ async fn register(
     let start = Instant::now();
     let scl = gateway.scl_id.clone();
     let result = timeout(STEP_MAX, begin(connector, edge, gateway)).await;
-    let result = result.unwrap_or_else(|_| Err(format!("took more than {STEP_MAX:?}")));
+    let result = result.unwrap_or_else(|_| Err(format!("registration timed out after {STEP_MAX:?}")));
     Ok((result.map_err(|why| format!("{scl}: {why}"))?, start.elapsed()))
 }
 
@@ -250,14 +250,14 @@ async fn begin(
     gateway: GatewayKey,
 ) -> Result<RegisteredGateway, String> {
     let GatewayKey { node, index, kmr, scl_id: scl } = gateway;
-    let kmr = key(&kmr).ok_or("kmr: not 64 hexadecimal digits")?;
+    let kmr = key(&kmr).ok_or("kmr: expected 64 hexadecimal digits")?;
     let identity = format!("kmr/{node}/{index}@mas.example.com");
     let (mut requests, kmc) = channel(&connector, &edge, &identity, &kmr).await?;
     let answer = ask(&mut requests, &request("POST", &edge, "/m2m/connection", ""), &[200]).await?;
-    let of = |name| body::element(&answer, name).map(str::to_owned).ok_or(format!("no {name}"));
+    let of = |name| body::element(&answer, name).map(str::to_owned).ok_or(format!("the response has no {name}"));
     let connection = of("securityConnectionId")?;
     let kmc_index = of("securityKmcIndex")?;
-    let connection: u64 = connection.parse().map_err(|_| "securityConnectionId: no number")?;
+    let connection: u64 = connection.parse().map_err(|_| "securityConnectionId: not a valid number")?;
 
     let scl_body = body::scl(&scl, &format!("http://{scl}.example.net/m2m"));
     ask(&mut requests, &request("POST", &edge, "/m2m/scls", &scl_body), &[201, 409]).await?;
@@ -266,7 +266,7 @@ async fn begin(
     ask(&mut requests, &request("POST", &edge, &channels, channel_body), &[201, 409]).await?;
     let description =
         ask(&mut requests, &request("GET", &edge, &format!("{channels}/poll"), ""), &[200]).await?;
-    let poll = body::element(&description, "longPollingURI").ok_or("no longPollingURI")?;
+    let poll = body::element(&description, "longPollingURI").ok_or("the communicationChannel has no longPollingURI")?;
     let poll = Uri::parse(poll).ok_or("longPollingURI is not absolute")?;
     let poll = request("GET", &edge, poll.path, "");
 
@@ -276,7 +276,7 @@ async fn begin(
 }
 
 impl RegisteredGateway {
-    /// Polls and refreshes until it is dropped.
+    /// Polls and refreshes until the future is dropped or a request fails.
     async fn live(self, refresh: Duration, tally: Arc<Tally>) {
         let RegisteredGateway { scl, requests, polls, poll } = self;
         let refreshing = keep_registered(scl.clone(), requests, refresh, &tally);
@@ -286,7 +286,7 @@ impl RegisteredGateway {
             why = polling => why,
         };
         tally.lost_gateways.fetch_add(1, Ordering::Relaxed);
-        eprintln!("{scl} is lost: {why}");
+        eprintln!("gateway {scl} was lost: {why}");
     }
 }
 
@@ -299,7 +299,7 @@ async fn keep_registered(scl: String, mut requests: Channel, refresh: Duration, 
         match timeout(STEP_MAX, ask(&mut requests, &update, &[200, 204])).await {
             Ok(Ok(_)) => tally.refreshes.fetch_add(1, Ordering::Relaxed),
             Ok(Err(why)) => return why,
-            Err(_) => return "refresh took too long".to_owned(),
+            Err(_) => return "refresh timed out".to_owned(),
         };
         sleep(refresh).await;
     }

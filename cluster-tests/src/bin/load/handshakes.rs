@@ -1,5 +1,5 @@
-//! `load handshakes`: the number of TLS handshakes per second of an edge and their CPU time: with pre-shared keys for
-//! each cipher suite, and with certificates on both sides for TLS 1.2 and 1.3.
+//! `load handshakes`: an edge's TLS handshake rate and CPU time per handshake, with pre-shared keys for each cipher
+//! suite, and with mutual certificate authentication for TLS 1.2 and 1.3.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -25,19 +25,19 @@ pub(crate) struct Options {
     /// Address of the edge's `mid.listen_psk`.
     #[arg(long, default_value = "127.0.0.1:8445")]
     edge: String,
-    /// File with root keys that the cluster knows, written by `load gateway-keys`.
+    /// File with root keys that the cluster has imported, written by `load gateway-keys`.
     #[arg(long, required_unless_present = "certificates")]
     keys: Option<PathBuf>,
     /// Address of the edge's `mid.listen_tls`.
     #[arg(long, default_value = "127.0.0.1:8446")]
     edge_tls: String,
-    /// Folder with `ca.pem`, which signed the edge's certificate, and a device's `device.pem` and `device.key`.
+    /// Directory with `ca.pem`, which signed the edge's certificate, and a device's `device.pem` and `device.key`.
     #[arg(long)]
     certificates: Option<PathBuf>,
-    /// A name in the edge's certificate.
+    /// Server name; must appear in the edge's certificate.
     #[arg(long, default_value = "localhost")]
     name: String,
-    /// Number of handshakes at the same time.
+    /// Number of concurrent handshakes.
     #[arg(long, default_value_t = 8)]
     at_once: usize,
     /// Seconds per row.
@@ -48,7 +48,7 @@ pub(crate) struct Options {
     pid: u32,
 }
 
-/// Measures handshakes and prints a row for each suite, and for each version with certificates.
+/// Measures handshakes, and prints a row for each PSK cipher suite and for each TLS version with certificates.
 ///
 /// # Errors
 /// The keys or files cannot be read, or a handshake fails.
@@ -65,7 +65,7 @@ pub(crate) async fn run(options: Options) -> Result<(), String> {
                 let edge = edge.clone();
                 async move {
                     let gateway = &gateways[number % gateways.len()];
-                    let kmr = key(&gateway.kmr).ok_or("kmr: not 64 hexadecimal digits")?;
+                    let kmr = key(&gateway.kmr).ok_or("kmr: expected 64 hexadecimal digits")?;
                     let identity = format!("kmr/{}/{}@mas.example.com", gateway.node, gateway.index);
                     channel(&connector, &edge, &identity, &kmr).await.map(drop)
                 }
@@ -87,7 +87,7 @@ pub(crate) async fn run(options: Options) -> Result<(), String> {
     Ok(())
 }
 
-/// Makes handshakes for a while; returns their number per second, and the edge's CPU time for each.
+/// Performs handshakes for the configured time, and returns their rate and the edge's CPU time per handshake.
 async fn measure<F>(
     options: &Options,
     handshake: impl Fn(usize) -> F + Clone + Send + 'static,
@@ -123,7 +123,7 @@ where
     Ok(format!("{rate:>6.0} handshakes/s, {each:>5.0} us of the edge's CPU each"))
 }
 
-/// Returns a connector that offers only this suite of TLS 1.2, or TLS 1.3.
+/// Returns a connector that offers only this TLS 1.2 cipher suite, or only TLS 1.3 for `None`.
 fn connector(suite: Option<&'static str>) -> Result<PskConnector, String> {
     let config = match suite {
         None => ConnectorConfig { suites: Vec::new(), ..ConnectorConfig::default() },
@@ -155,8 +155,8 @@ fn client(folder: &Path, version: &'static SupportedProtocolVersion) -> Result<C
     Ok(client)
 }
 
-/// Makes a handshake and waits until the edge has completed it, too: in TLS 1.3 it checks the client's certificate
-/// after the client has finished.
+/// Performs a handshake and waits until the edge has also completed it: in TLS 1.3, the edge verifies the client's
+/// certificate after the client has finished.
 async fn connect_with_certificate(
     client: Arc<ClientConfig>,
     edge: String,
@@ -165,12 +165,12 @@ async fn connect_with_certificate(
     let failed = |error: std::io::Error| format!("{edge}: {error}");
     let socket = TcpStream::connect(&edge).await.map_err(failed)?;
     socket.set_nodelay(true).map_err(failed)?;
-    let name = name.clone().try_into().map_err(|_| format!("{name}: no name"))?;
+    let name = name.clone().try_into().map_err(|_| format!("--name: {name:?} is not a valid server name"))?;
     let mut stream = TlsConnector::from(client).connect(name, socket).await.map_err(failed)?;
     stream.shutdown().await.map_err(failed)?;
     match stream.read(&mut [0]).await {
         Ok(0) => Ok(()),
-        Ok(_) => Err(format!("{edge} said something without being asked")),
+        Ok(_) => Err(format!("{edge} sent unexpected data")),
         Err(error) => Err(failed(error)),
     }
 }

@@ -1,8 +1,8 @@
-//! `load compare idle`: the cost of a cluster without requests, awake and asleep, and the cost of the first request to
-//! a sleeping shard.
+//! `load compare idle`: the cost of an idle cluster with awake and with sleeping shards, and the cost of the first
+//! request to a sleeping shard.
 //!
-//! Every member runs in its own network namespace, so that the traffic on its interface belongs to the cluster. If
-//! namespaces are not available, the traffic is left out.
+//! Every member runs in its own network namespace, so that its interface carries only cluster traffic. If namespaces
+//! are unavailable, traffic is not measured.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use cluster_tests::process::{cpu_time, resident_bytes};
 const NODES: usize = 3;
 /// Number of containers whose first write after a sleep is measured.
 const CONTAINERS: usize = 64;
-/// Time after the start until the cluster is really idle.
+/// Time for the cluster to become idle after it starts.
 const SETTLE: Duration = Duration::from_secs(5);
 /// The product's default.
 const HIBERNATE_AFTER: Duration = Duration::from_secs(5);
@@ -28,7 +28,7 @@ const ASLEEP_WITHIN: Duration = Duration::from_secs(120);
 /// Measures both states and prints the table.
 ///
 /// # Errors
-/// The cluster refuses requests.
+/// The cluster rejects requests.
 pub(crate) async fn run(folder: &Path, duration: Duration, shards: u64) -> Result<(), String> {
     println!("{shards} idle shards on {NODES} nodes, {} s each", duration.as_secs_f64());
     println!(
@@ -36,7 +36,7 @@ pub(crate) async fn run(folder: &Path, duration: Duration, shards: u64) -> Resul
     );
     println!("| --- | --- | --- | --- | --- |");
     for hibernate_after_ms in [0, HIBERNATE_AFTER.as_millis() as u64] {
-        let lan = Lan::new(NODES + 1).inspect_err(|why| println!("without octets: {why}")).ok().map(Arc::new);
+        let lan = Lan::new(NODES + 1).inspect_err(|why| println!("traffic is not measured: {why}")).ok().map(Arc::new);
         let config = Config {
             nodes: NODES,
             edges: 1,
@@ -68,7 +68,7 @@ pub(crate) async fn run(folder: &Path, duration: Duration, shards: u64) -> Resul
             (after.resident / NODES as u64) >> 20,
         );
         let (first, second) = first_writes(&cluster, &containers).await?;
-        println!("first write into each of {CONTAINERS} containers: {first}; the second: {second}");
+        println!("first write to each of {CONTAINERS} containers: {first}; second write: {second}");
     }
     Ok(())
 }
@@ -92,7 +92,7 @@ impl CostSample {
     }
 }
 
-/// Measures the first and the second write into each container; returns the median and the longest time of both.
+/// Measures the first and the second write to each container, and returns the median and maximum latency of each.
 async fn first_writes(cluster: &Cluster, containers: &[Container]) -> Result<(String, String), String> {
     let mut took = [Vec::new(), Vec::new()];
     for container in containers {

@@ -1,5 +1,5 @@
-//! An idle HTTP server, as a reference for the HTTP part of a request: hyper on tokio, 201 for a POST and 200 for all
-//! others, with empty bodies.
+//! A no-op HTTP server, as a baseline for the HTTP part of a request: hyper on tokio, returning 201 for POST and 200
+//! for other methods, with empty bodies.
 
 use std::convert::Infallible;
 
@@ -23,7 +23,7 @@ pub(crate) async fn serve(listener: TcpListener) -> std::io::Result<()> {
             let connection = hyper::server::conn::http1::Builder::new()
                 .pipeline_flush(true)
                 .serve_connection(TokioIo::new(stream), service_fn(answer));
-            // A client that disconnects does not matter here.
+            // Client disconnects are harmless here.
             let _ = connection.await;
         });
     }

@@ -1,10 +1,11 @@
-//! The load generator. See `load --help`; `cargo load compare` prints tables of comparisons with etcd and with an idle
-//! HTTP server.
+//! The load generator. See `load --help`; `cargo load compare` prints comparisons with etcd and with a no-op HTTP
+//! server.
 //!
-//! It runs on one thread, because it shares the machine with the measured programs. A worker is a connection with one
-//! request in flight. A run drives many workers at once, either as fast as responses arrive ([`pace::Pace::Closed`]) or
-//! on a fixed schedule ([`pace::Pace::Fixed`]). With a schedule, latencies count from the time when a request was due,
-//! not from when it could be sent, so that a server cannot hide a stall (no coordinated omission).
+//! The generator runs on one thread, because it shares the machine with the processes that it measures. A worker is a
+//! connection with one request in flight. A run drives many workers concurrently, either as fast as responses arrive
+//! ([`pace::Pace::Closed`]) or on a fixed schedule ([`pace::Pace::Fixed`]). On a schedule, latency is measured from the
+//! time when a request was due, not from when it could be sent, so that a server cannot hide a stall (no coordinated
+//! omission).
 
 mod attack;
 mod command;
@@ -44,7 +45,7 @@ use report::{Row, table};
 use work::{Container, HttpWorker, Work, set_up};
 
 #[derive(Parser)]
-#[command(about = "Load for Banyan, and the yardsticks it is compared with")]
+#[command(about = "Load generator for Banyan and the baselines that it is compared with")]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
@@ -56,7 +57,7 @@ enum Command {
     Run(Run),
     /// Put random values into a running etcd.
     Etcd(Etcd),
-    /// Serve HTTP without doing any work, until stopped.
+    /// Run a no-op HTTP server until stopped.
     DoNothing {
         /// Address to listen on.
         #[arg(long, default_value = "127.0.0.1:0")]
@@ -66,16 +67,16 @@ enum Command {
     Gateways(gateways::Options),
     /// Measure TLS handshakes with pre-shared keys, for each cipher suite, and with certificates.
     Handshakes(handshakes::Options),
-    /// Write random root keys for `gateways`, in the form that `banyan ctl keys seal` reads.
+    /// Write random root keys for `gateways`, in the format that `banyan ctl keys seal` reads.
     GatewayKeys(gateways::KeyOptions),
-    /// Let many devices inform an edge by TR-069.
+    /// Simulate many TR-069 devices that send Informs to an edge.
     Devices(devices::Options),
-    /// Start a cluster, write to containers of limited size, and measure the size of the data folder.
+    /// Start a cluster, write to size-limited containers, and measure the size of the data directory.
     Space(space::Options),
-    /// Start a cluster, let clients of every protocol vanish without closing, and check that memory levels off. Needs
-    /// root.
+    /// Start a cluster, make clients of every protocol vanish without closing their connections, and check that memory
+    /// usage levels off. Requires root.
     Soak(soak::Options),
-    /// Start a cluster and reference servers, compare them and print the tables.
+    /// Start a cluster and the baseline servers, compare them, and print the tables.
     Compare(compare::Options),
 }
 
@@ -85,15 +86,15 @@ enum RequestKind {
     Create,
     /// RETRIEVE latest.
     Latest,
-    /// Both; see --reads-percent.
+    /// A mix of both; see --reads-percent.
     Mix,
-    /// CREATE a command and wait until the subscribed device has been notified; one device for each connection.
+    /// CREATE a command and wait until the subscribed device is notified; one device per connection.
     Command,
 }
 
 #[derive(clap::Args)]
 struct LoadOptions {
-    /// Connections, with one request in flight on each; each value gives a row.
+    /// Connection counts, one row for each. Every connection has one request in flight.
     #[arg(short, long, value_delimiter = ',', default_value = "64")]
     connections: Vec<usize>,
     /// Seconds per row, after a warm-up of a fifth of that time.
@@ -131,16 +132,16 @@ struct Run {
     /// Number of containers, each in its own application.
     #[arg(long, default_value_t = 64)]
     containers: usize,
-    /// Part of the applications' names; runs with the same name share their containers.
+    /// Name used in the application names; runs with the same name share their containers.
     #[arg(long, default_value = "run")]
     name: String,
     /// Percentage of retrieves in a mix.
     #[arg(long, default_value_t = 80)]
     reads_percent: u8,
-    /// Address of this machine at which edges reach the devices of `command`.
+    /// Local address at which the edges can reach the devices of `command`.
     #[arg(long, default_value = "127.0.0.1")]
     contact: String,
-    /// Do not create containers, because the server is idle.
+    /// Do not create containers; use this with the `do-nothing` server.
     #[arg(long)]
     no_set_up: bool,
     #[command(flatten)]
@@ -152,7 +153,7 @@ struct Etcd {
     /// Client URLs of the members.
     #[arg(long, value_delimiter = ',', default_value = "http://127.0.0.1:2379")]
     endpoints: Vec<String>,
-    /// Maximum number of HTTP/2 connections, which the puts in flight share.
+    /// Maximum number of HTTP/2 connections, shared by the puts in flight.
     #[arg(long, default_value_t = 3)]
     channels: usize,
     #[command(flatten)]

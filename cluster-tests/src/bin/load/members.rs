@@ -1,8 +1,8 @@
-//! `load compare members`: the effect on clients while a cluster grows from three nodes to five, shrinks to three
-//! again, and is restarted node by node.
+//! `load compare members`: the effect on clients of scaling a cluster from three nodes to five and back, and of a
+//! rolling restart.
 //!
-//! Every member runs in its own network namespace, which shows how much data a joining node has received. If namespaces
-//! are not available, that is left out.
+//! Every member runs in its own network namespace, which shows how much data a joining node receives. If namespaces are
+//! unavailable, traffic is not measured.
 
 use std::cell::Cell;
 use std::path::Path;
@@ -26,7 +26,7 @@ const CONTAINERS: usize = 64;
 /// Number of instances written before the first phase.
 const INSTANCES: u64 = 50_000;
 const CONTENT_BYTES: usize = 1_024;
-/// Length of a part of a phase; a phase ends with the part in which its work is done.
+/// Length of a measurement interval. A phase ends with the interval in which its operation completes.
 const PART: Duration = Duration::from_millis(500);
 const PHASE_MAX: Duration = Duration::from_secs(180);
 const LEAVES_WITHIN: Duration = Duration::from_secs(30);
@@ -34,9 +34,9 @@ const LEAVES_WITHIN: Duration = Duration::from_secs(30);
 /// Measures all phases and prints the table.
 ///
 /// # Errors
-/// The cluster refuses requests, or a phase does not end.
+/// The cluster rejects requests, or a phase times out.
 pub(crate) async fn run(folder: &Path, duration: Duration, shards: u64) -> Result<(), String> {
-    let lan = Lan::new(NODES + SPARES + EDGES).inspect_err(|why| println!("without octets: {why}"));
+    let lan = Lan::new(NODES + SPARES + EDGES).inspect_err(|why| println!("traffic is not measured: {why}"));
     let has_octets = lan.is_ok();
     let config = Config {
         nodes: NODES,
@@ -57,13 +57,13 @@ pub(crate) async fn run(folder: &Path, duration: Duration, shards: u64) -> Resul
     while instances < INSTANCES {
         let measurement = drive(&mut workers, Pace::Closed, PART).await;
         if measurement.succeeded() == 0 {
-            return Err(format!("nothing is written: {:?}", measurement.errors));
+            return Err(format!("no write succeeded: {:?}", measurement.errors));
         }
         instances += measurement.succeeded();
     }
 
     println!(
-        "{instances} instances of {CONTENT_BYTES} octets, {shards} shards, {CONNECTIONS} connections that create"
+        "{instances} instances of {CONTENT_BYTES} bytes, {shards} shards, {CONNECTIONS} connections sending creates"
     );
     println!("| | s | creates/s | of before | p50 ms | p99 ms | longest ms | failed |");
     println!("| --- | --- | --- | --- | --- | --- | --- | --- |");
@@ -88,7 +88,7 @@ pub(crate) async fn run(folder: &Path, duration: Duration, shards: u64) -> Resul
         received += octets(pid)?.received;
     }
     if has_octets {
-        println!("the two that joined received {} MiB until then", received >> 20);
+        println!("the two new nodes received {} MiB while joining", received >> 20);
     }
     row("five nodes", &drive(&mut workers, Pace::Closed, duration).await);
     row("five to three", &beside(&mut workers, shrink(&mut cluster)).await?);
@@ -113,7 +113,7 @@ async fn beside(
     let working = async {
         let outcome = tokio::time::timeout(PHASE_MAX, work).await;
         is_done.set(true);
-        outcome.unwrap_or_else(|_| Err(format!("not done within {PHASE_MAX:?}")))
+        outcome.unwrap_or_else(|_| Err(format!("the phase did not complete within {PHASE_MAX:?}")))
     };
     let (measurement, outcome) = tokio::join!(driving, working);
     outcome.map(|()| measurement)
@@ -130,7 +130,7 @@ async fn grow(cluster: &mut Cluster) -> Result<(), String> {
     let share =
         usize::try_from(cluster.shards()).map_err(|error| error.to_string())? * NODES / (NODES + SPARES);
     loop {
-        let state = cluster.directory().await.ok_or("no directory")?;
+        let state = cluster.directory().await.ok_or("cannot read the cluster metadata")?;
         let rests = state.shards.iter().all(|shard| !shard.moving && shard.former.is_empty());
         let has = |node: u64| state.shards.iter().filter(|shard| shard.replicas.contains(&node)).count();
         if rests
@@ -152,7 +152,7 @@ async fn shrink(cluster: &mut Cluster) -> Result<(), String> {
     Ok(())
 }
 
-/// Restarts each node once the previous one is ready, as docs/upgrade.md says.
+/// Restarts each node once the previous one is ready, as described in docs/upgrade.md.
 async fn restart(cluster: &mut Cluster) -> Result<(), String> {
     for node in 0..NODES {
         cluster.leave(node, LEAVES_WITHIN).await?;

@@ -1,5 +1,5 @@
-//! `load compare nodes`: many real nodes on one machine. They join three founders, rest, lose the directory's leader, and
-//! all start again.
+//! `load compare nodes`: many real nodes on one machine. The nodes join three initial members, idle, lose the leader of
+//! the metadata group, and then all restart.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -16,14 +16,14 @@ use cluster_tests::process::{cpu_time, resident_bytes};
 const FOUNDERS: usize = 3;
 /// The product's default.
 const LEADER_RETURN_MS: u64 = 10_000;
-/// Time after the last move until leaders have returned and shards sleep.
+/// Time after the last replica move for leadership to return to the preferred nodes and for shards to sleep.
 const SETTLE: Duration = Duration::from_secs(25);
 const PHASE_MAX: Duration = Duration::from_secs(300);
 
 /// Measures all phases and prints the table.
 ///
 /// # Errors
-/// A phase does not end, or a node does not answer.
+/// A phase times out, or a node does not respond.
 pub(crate) async fn run(folder: &Path, duration: Duration, nodes: usize, shards: u64) -> Result<(), String> {
     let config = Config {
         nodes: FOUNDERS,
@@ -44,7 +44,7 @@ pub(crate) async fn run(folder: &Path, duration: Duration, nodes: usize, shards:
     cluster.wait_ready().await;
     row("all have joined and are ready", begin.elapsed());
     while !cluster.directory().await.is_some_and(|directory| is_spread(&directory)) {
-        pause(begin, Duration::from_millis(500), "the shards are not spread").await?;
+        pause(begin, Duration::from_millis(500), "the shards are still not balanced").await?;
     }
     row("shards are spread evenly", begin.elapsed());
 
@@ -52,7 +52,7 @@ pub(crate) async fn run(folder: &Path, duration: Duration, nodes: usize, shards:
     let statuses = join_all((0..nodes).map(|node| cluster.status(node))).await;
     let statuses: Vec<NodeStatus> = statuses.into_iter().collect::<Result<_, _>>().map_err(text)?;
     let leader = statuses.iter().position(|status| led(status).any(|group| group == 0));
-    let leader = leader.ok_or("the directory has no leader")?;
+    let leader = leader.ok_or("the metadata group has no leader")?;
     rest(&cluster, leader, duration).await?;
 
     let begin = Instant::now();
@@ -72,7 +72,7 @@ pub(crate) async fn run(folder: &Path, duration: Duration, nodes: usize, shards:
     Ok(())
 }
 
-/// Returns true if no shard moves, and no member has two replicas more than another one.
+/// Returns true if no shard is moving and the members' replica counts differ by at most one.
 fn is_spread(directory: &DirectoryState) -> bool {
     let placed = || directory.shards.iter().chain(&directory.keys);
     let mut replicas: BTreeMap<u64, usize> =
@@ -87,7 +87,7 @@ fn led(status: &NodeStatus) -> impl Iterator<Item = u64> {
     status.groups.iter().filter(|group| group.role == "Leader").map(|group| group.group)
 }
 
-/// Prints the cost of nodes without requests. `leader` leads the directory.
+/// Prints the cost of idle nodes. `leader` is the leader of the metadata group.
 async fn rest(cluster: &Cluster, leader: usize, duration: Duration) -> Result<(), String> {
     let pids = cluster.node_pids();
     let cpu = || pids.iter().map(|pid| cpu_time(*pid).map_err(text)).collect::<Result<Vec<_>, _>>();
@@ -110,7 +110,7 @@ async fn rest(cluster: &Cluster, leader: usize, duration: Duration) -> Result<()
     Ok(())
 }
 
-/// Kills a node, and returns the time until others lead its groups.
+/// Kills a node, and returns the time until all groups that it led have new leaders.
 async fn kill(cluster: &mut Cluster, node: usize, statuses: &[NodeStatus]) -> Result<Duration, String> {
     let mut orphans: BTreeSet<u64> = led(&statuses[node]).collect();
     let groups = statuses[node].groups.iter().filter(|group| orphans.contains(&group.group));
@@ -128,7 +128,7 @@ async fn kill(cluster: &mut Cluster, node: usize, statuses: &[NodeStatus]) -> Re
     Ok(begin.elapsed())
 }
 
-/// Waits before the next look, unless the phase has taken too long.
+/// Sleeps before the next poll, or fails if the phase has timed out.
 async fn pause(begin: Instant, time: Duration, failure: &str) -> Result<(), String> {
     if begin.elapsed() > PHASE_MAX {
         return Err(format!("{failure} after {PHASE_MAX:?}"));

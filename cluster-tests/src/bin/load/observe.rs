@@ -17,21 +17,21 @@ pub(crate) struct ObservedProcesses {
     pub(crate) admins: Vec<String>,
 }
 
-/// Counters at one moment.
+/// Counters at one point in time.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct UsageSample {
     cpu: Duration,
-    /// Resident memory of all processes together.
+    /// Total resident memory of all processes.
     pub(crate) resident_bytes: u64,
     syncs: Option<f64>,
 }
 
-/// The difference between two moments.
+/// The difference between two samples.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ResourceUsage {
-    /// CPU time of all observed processes together; `None` if there are none.
+    /// Total CPU time of the observed processes; `None` if there are none.
     pub(crate) cpu: Option<Duration>,
-    /// Resident memory of all processes together at the second moment.
+    /// Total resident memory of all processes at the second sample.
     pub(crate) resident_bytes: Option<u64>,
     /// Average number of syncs per node; `None` if no node reports them.
     pub(crate) syncs: Option<f64>,
@@ -57,7 +57,7 @@ pub(crate) struct Octets {
 /// Returns the traffic of the namespace in which a process runs.
 ///
 /// # Errors
-/// The process has ended.
+/// The process has exited.
 pub(crate) fn octets(pid: u32) -> Result<Octets, String> {
     let file = format!("/proc/{pid}/net/dev");
     let text = std::fs::read_to_string(&file).map_err(|error| format!("{file}: {error}"))?;
@@ -77,7 +77,7 @@ impl ObservedProcesses {
     /// Reads the counters.
     ///
     /// # Errors
-    /// An observed process has ended.
+    /// An observed process has exited.
     pub(crate) async fn sample(&self) -> std::io::Result<UsageSample> {
         let mut sample = UsageSample::default();
         for pid in &self.pids {
@@ -94,7 +94,7 @@ impl ObservedProcesses {
         Ok(sample)
     }
 
-    /// Returns the usage between two moments.
+    /// Returns the usage between two samples.
     pub(crate) fn usage(&self, before: &UsageSample, after: &UsageSample) -> ResourceUsage {
         let observed = !self.pids.is_empty();
         let nodes = self.admins.len() as f64;

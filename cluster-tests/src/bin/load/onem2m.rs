@@ -1,6 +1,7 @@
-//! `load compare onem2m`: the cost of an instance by oneM2M beside one by ETSI M2M.
+//! `load compare onem2m`: the cost of creating an instance through oneM2M, compared with ETSI M2M.
 //!
-//! Both take turns at the same cluster and the same containers, so that a drift of the machine's speed affects them equally.
+//! The two APIs alternate on the same cluster and containers, so that drift in the machine's speed affects them
+//! equally.
 
 use std::path::Path;
 use std::rc::Rc;
@@ -20,7 +21,7 @@ const CONTENT_BYTES: usize = 256;
 /// Runs the measurements and prints the table.
 ///
 /// # Errors
-/// The cluster refuses requests.
+/// The cluster rejects requests.
 pub(crate) async fn run(folder: &Path, duration: Duration) -> Result<(), String> {
     let folder = Some(folder.join("onem2m"));
     let config = Config { edges: 1, onem2m: true, folder, log: "warn".to_owned(), ..Config::default() };
@@ -38,7 +39,7 @@ pub(crate) async fn run(folder: &Path, duration: Duration) -> Result<(), String>
             let measurement = drive(workers, Pace::Closed, duration).await;
             let after = processes.sample().await.map_err(|error| error.to_string())?;
             if measurement.succeeded() == 0 {
-                return Err(format!("{name}: nothing is written: {:?}", measurement.errors));
+                return Err(format!("{name}: no write succeeded: {:?}", measurement.errors));
             }
             let creates = measurement.succeeded() as f64;
             rates.push(creates / duration.as_secs_f64());

@@ -1,10 +1,11 @@
-//! `load compare overload`: the behaviour of a cluster under ten times the load that it can handle, and the effect on
+//! `load compare overload`: the behavior of a cluster under ten times the load that it can handle, and the effect on
 //! clients that send few requests.
 //!
-//! The nodes are limited to a part of a core; otherwise the generator on the same machine could not produce enough
-//! load. First the peak throughput is measured. Then ten times as much is sent on a fixed schedule, regardless of slow
-//! responses and Retry-After, and finally the peak load again. A polite client writes a few times per second
-//! throughout. At the end, a single application sends as much as it can beside the polite client.
+//! The nodes are throttled to a fraction of a core, because otherwise the generator on the same machine could not
+//! produce enough load. The run first measures the peak throughput. It then sends ten times that rate on a fixed
+//! schedule, ignoring slow responses and Retry-After, and returns to the peak load. A polite client writes a few times
+//! per second throughout. In the last phase, a single application sends as fast as it can, competing with the polite
+//! client.
 
 use std::path::Path;
 use std::rc::Rc;
@@ -22,15 +23,15 @@ use cluster_tests::process::resident_bytes;
 
 /// Number of applications that produce load.
 const CROWD: usize = 64;
-/// maxNrOfInstances of the containers: few, so that all are full before the first phase that counts. A create into a full
-/// container costs more, because it also removes an instance.
+/// maxNrOfInstances of the containers. The limit is low so that all containers are full before the first measured
+/// phase: a create in a full container costs more, because it also evicts an instance.
 const INSTANCES: u64 = 20;
 /// Number of connections at the peak: enough to keep the cluster busy.
 const AT_PEAK: usize = 256;
 const TIMES: f64 = 10.0;
-/// Share of a core for each node.
+/// Fraction of a core that each node may use.
 const CORE: f64 = 0.12;
-/// Well below the polite client's share of a shard under load.
+/// Requests per second of the polite client, well below its fair share of a loaded shard.
 const POLITE_RATE: f64 = 2.0;
 const POLITE_CONNECTIONS: usize = 8;
 const LOOK: Duration = Duration::from_millis(500);
@@ -38,7 +39,7 @@ const LOOK: Duration = Duration::from_millis(500);
 /// Runs the measurements and prints the table.
 ///
 /// # Errors
-/// The cluster refuses requests.
+/// The cluster rejects requests.
 pub(crate) async fn run(
     folder: &Path,
     duration: Duration,
@@ -132,7 +133,7 @@ impl Bench {
         Ok(crowd)
     }
 
-    /// Measures the polite client in a thread of its own: in the crowd's thread it would wait for the generator.
+    /// Measures the polite client on a separate thread, where the busy generator cannot delay it.
     fn measure_polite(&self, duration: Duration) -> JoinHandle<Result<Measurement, String>> {
         let to = self.to.clone();
         let container = self.polite.clone();
@@ -146,7 +147,7 @@ impl Bench {
     }
 }
 
-/// Records the maximum memory of processes.
+/// Records the peak memory usage of processes.
 struct Watch {
     stop: Arc<AtomicBool>,
     peaks: Arc<[AtomicU64; 2]>,
@@ -177,10 +178,10 @@ impl Watch {
         Watch { stop, peaks, thread }
     }
 
-    /// Returns the maximum memory of a node and of an edge, in MiB.
+    /// Returns the peak memory usage of any node and of any edge, in MiB.
     fn end(self) -> Result<(u64, u64), String> {
         self.stop.store(true, Ordering::Release);
-        self.thread.join().map_err(|_| "who watches the memory panicked".to_owned())??;
+        self.thread.join().map_err(|_| "the memory monitor thread panicked".to_owned())??;
         let [node, edge] = &*self.peaks;
         Ok((node.load(Ordering::Acquire) >> 20, edge.load(Ordering::Acquire) >> 20))
     }

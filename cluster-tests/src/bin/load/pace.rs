@@ -9,17 +9,17 @@ use futures_util::stream::FuturesUnordered;
 use hdrhistogram::Histogram;
 use tokio::time::{Instant, sleep, sleep_until};
 
-/// Maximum latency in the histogram; longer ones count as this.
+/// Maximum latency in the histogram; longer latencies are clamped.
 const LATENCY_MAX: Duration = Duration::from_secs(120);
-/// Pause of a worker after a failure, so that a dead server is not flooded.
+/// Delay after a failed request, so that a worker does not flood a dead server.
 const AFTER_FAILURE: Duration = Duration::from_millis(10);
 
-/// A connection that sends one request after the other.
+/// A connection that sends requests sequentially.
 pub(crate) trait Worker {
     /// Sends the next request and waits for its response.
     ///
     /// # Errors
-    /// A short reason; equal reasons are counted together.
+    /// A short reason, by which failures are grouped.
     fn step(&mut self) -> impl Future<Output = Result<(), String>>;
 }
 
@@ -28,7 +28,7 @@ pub(crate) trait Worker {
 pub(crate) enum Pace {
     /// As soon as the previous response has arrived.
     Closed,
-    /// At fixed times, with this rate over all workers.
+    /// On a fixed schedule, at this total rate over all workers.
     Fixed {
         /// Requests per second.
         per_second: f64,
@@ -58,7 +58,7 @@ impl Measurement {
     /// Adds the measurements of a later run.
     pub(crate) fn add(&mut self, other: &Measurement) {
         self.elapsed += other.elapsed;
-        self.latency_us.add(&other.latency_us).expect("all have the same bounds");
+        self.latency_us.add(&other.latency_us).expect("all histograms have the same bounds");
         for (what, count) in &other.errors {
             *self.errors.entry(what.clone()).or_default() += count;
         }
@@ -85,7 +85,8 @@ impl Measurement {
     }
 }
 
-/// Drives all workers at once for `duration`; requests in flight at the end are completed and count.
+/// Drives all workers concurrently for `duration`. Requests that are still in flight at the end are completed and
+/// counted.
 pub(crate) async fn drive<W: Worker>(workers: &mut [W], pace: Pace, duration: Duration) -> Measurement {
     let measurement = RefCell::new(Measurement::default());
     let count = workers.len();
@@ -136,7 +137,7 @@ pub(crate) async fn drive<W: Worker>(workers: &mut [W], pace: Pace, duration: Du
 mod tests {
     use super::*;
 
-    /// Responds at once, except to the tenth request, which takes 300 ms.
+    /// Responds immediately, except to the tenth request, which takes 300 ms.
     struct Stalling(u32);
 
     impl Worker for Stalling {
@@ -166,7 +167,7 @@ mod tests {
         assert_eq!(measurement.succeeded(), 200);
     }
 
-    /// Fails every second time.
+    /// Fails every other request.
     struct Failing(bool);
 
     impl Worker for Failing {

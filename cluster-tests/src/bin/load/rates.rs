@@ -1,5 +1,5 @@
-//! `load compare rates`: creates, and reads of latest, beside puts into etcd and requests to an HTTP server that does
-//! nothing. They take turns, because the machine's speed changes within a minute.
+//! `load compare rates`: creates and reads of `latest`, compared with etcd puts and with requests to a no-op HTTP
+//! server. The measurements alternate, because the machine's speed changes within a minute.
 
 use std::path::Path;
 use std::process::Command;
@@ -15,7 +15,7 @@ use crate::work::{Container, HttpWorker, Work, set_up};
 use cluster_tests::cluster::Cluster;
 use cluster_tests::process::{POLL, Process};
 
-/// Measures every number of connections and prints the table. Without a cluster: only etcd and the idle server.
+/// Measures each connection count and prints the table. Without a cluster, measures only etcd and the no-op server.
 pub(super) async fn run(
     options: &Options,
     cluster: Option<&Cluster>,
@@ -89,7 +89,7 @@ pub(super) async fn run(
     Ok(rows)
 }
 
-/// Returns how the cluster's rows compare with those of the others.
+/// Returns the ratios of the cluster's rows to the baselines.
 fn comparison(create: &Row, latest: &Row, put: Option<&Row>, get: &Row) -> String {
     let mut line = format!("c={}:", create.connections);
     if let Some(put) = put {
@@ -103,7 +103,7 @@ fn comparison(create: &Row, latest: &Row, put: Option<&Row>, get: &Row) -> Strin
     line + &format!(" latest / do-nothing GET {:.2}", latest.per_second / get.per_second)
 }
 
-/// Starts the idle server as a separate process; the first line that it prints is its address.
+/// Starts the no-op server as a separate process, which prints its address on the first line.
 async fn do_nothing(folder: &Path) -> Result<(Process, String), String> {
     let mut command = Command::new(std::env::current_exe().map_err(|error| error.to_string())?);
     command.args(["do-nothing", "--listen", "127.0.0.1:0"]);
@@ -114,7 +114,7 @@ async fn do_nothing(folder: &Path) -> Result<(Process, String), String> {
             return Ok((process, address.to_owned()));
         }
         if Instant::now() > until {
-            return Err("the do-nothing server does not listen".to_owned());
+            return Err("the do-nothing server did not start listening within 5 s".to_owned());
         }
         tokio::time::sleep(POLL).await;
     }

@@ -63,7 +63,7 @@ impl Row {
 /// Measures a row: a warm-up of a fifth of the time, then the measurement with its resource usage.
 ///
 /// # Errors
-/// An observed process has ended.
+/// An observed process has exited.
 pub(crate) async fn row<W: Worker>(
     what: &str,
     workers: &mut [W],

@@ -1,9 +1,9 @@
 //! `load soak`: clients of every protocol connect and then vanish without closing, while their containers keep receiving
 //! values. The memory of nodes and edges, and the edges' open files, must level off.
 //!
-//! The members run in network namespaces. Each wave of clients has its own IP address, which is removed once they are
-//! established, so the edges see what they see when a device loses power: silence. The clients are a fixed fleet of
-//! devices that keep returning from new addresses, so the stored data does not grow.
+//! The members run in network namespaces. Each wave of clients has its own IP address, which is removed once the
+//! clients are connected. To the edges, this looks like devices losing power: no more packets arrive. The clients are a
+//! fixed fleet of devices that keep reconnecting from new addresses, so the stored data does not grow.
 
 mod clients;
 
@@ -24,33 +24,34 @@ use cluster_tests::process::resident_bytes;
 
 const NODES: usize = 3;
 const EDGES: usize = 2;
-/// Number of devices that the clients take turns to be.
+/// Number of device identities that the clients rotate through.
 const FLEET: usize = 16;
-/// `coap.sessions_max`. An edge keeps silent DTLS sessions for days, so a run must reach their limit early.
+/// `coap.sessions_max`. An edge keeps idle DTLS sessions for days, so a run must reach the limit early.
 const DTLS_SESSIONS_MAX: usize = 32;
-/// Caches that fill early in a run. The growth of the default ones cannot be told from a leak.
+/// Cache sizes that fill early in a run. With the default sizes, cache growth is indistinguishable from a leak.
 const SMALL_CACHES: &str = "log_cache_bytes_max = 262144\nstate_cache_bytes = 1048576";
-/// Interval of the waves, and of the samples.
+/// Interval between waves, and between samples.
 const WAVE: Duration = Duration::from_secs(5);
-/// Timeout for a client to be established.
+/// Timeout for a client to connect.
 const ESTABLISHED_WITHIN: Duration = Duration::from_secs(10);
-/// Number of samples for each printed row.
+/// Number of samples per printed row.
 const SAMPLES_PER_ROW: usize = 6;
-/// The growth that counts as level, and the share of clients that may fail.
+/// Relative growth that still counts as level, and the fraction of clients that may fail.
 const TOLERANCE: f64 = 0.1;
-/// The growth that counts as level however small the figure is, in MiB or in open files.
+/// Absolute growth that always counts as level, in MiB or open files.
 const NOISE: f64 = 4.0;
 
 /// Options of `load soak`.
 #[derive(Args, Debug)]
 pub(crate) struct Options {
-    /// Duration of the run. The second half is judged, so it must start after the edges' timeouts of a few minutes.
+    /// Duration of the run in seconds. Only the second half is evaluated, so the first half must outlast the edges'
+    /// timeouts of a few minutes.
     #[arg(long, default_value_t = 600, value_parser = clap::value_parser!(u64).range(30..))]
     seconds: u64,
     /// Number of clients of each kind in a wave; a wave starts every five seconds.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u8).range(1..=FLEET as i64))]
     clients: u8,
-    /// Kinds of clients, separated by commas (default: all).
+    /// Comma-separated kinds of clients (default: all).
     #[arg(long, value_enum, value_delimiter = ',')]
     kinds: Vec<Kind>,
     /// Directory with the binaries `banyan` and `banyan-edge` (default: build them).
@@ -58,7 +59,7 @@ pub(crate) struct Options {
     programs: Option<PathBuf>,
 }
 
-/// The samples of one figure of one process.
+/// The samples of one metric of one process.
 struct Series {
     name: String,
     pid: u32,
@@ -77,14 +78,14 @@ struct Outcomes {
 /// Runs the soak and prints the samples.
 ///
 /// # Errors
-/// A figure does not level off, clients fail, a process exits, or this machine has no network namespaces.
+/// A metric does not level off, clients fail, a process exits, or this machine has no network namespaces.
 pub(crate) async fn run(options: Options) -> Result<(), String> {
     if let Some(directory) = &options.programs {
         binaries::use_folder(directory);
     }
     let kinds = if options.kinds.is_empty() { Kind::value_variants() } else { &options.kinds };
     let lan = Lan::new(NODES + EDGES)
-        .map_err(|why| format!("the soak needs root and network namespaces: {why}"))?;
+        .map_err(|why| format!("the soak test requires root and network namespaces: {why}"))?;
     let lan = Arc::new(lan);
     let config = Config {
         nodes: NODES,
@@ -124,7 +125,7 @@ pub(crate) async fn run(options: Options) -> Result<(), String> {
         let devices: Vec<&FleetDevice> =
             fleet.iter().cycle().skip(wave * count % FLEET).take(count).collect();
         vanish(&cluster, &lan, wave, kinds, &devices, &mut outcomes).await?;
-        // The edges now have something to send to all clients that have vanished.
+        // Give the edges something to send to every vanished client.
         join_all(fleet.iter().map(|device| device.store_value(&cluster)))
             .await
             .into_iter()
@@ -164,7 +165,7 @@ fn series(cluster: &Cluster) -> Vec<Series> {
     all.into_iter().flatten().collect()
 }
 
-/// Establishes a client of each kind for each device, and makes them all vanish.
+/// Connects a client of each kind for each device, and makes them all vanish.
 async fn vanish(
     cluster: &Cluster,
     lan: &Lan,
@@ -185,7 +186,7 @@ async fn vanish(
         })
     });
     let clients = join_all(clients).await;
-    // The address goes before the sockets are closed.
+    // Remove the address before the sockets close, so that the edges never see them close.
     drop(guest);
     for (kind, client) in clients {
         let outcomes = outcomes.entry(kind).or_default();
@@ -206,7 +207,7 @@ fn judge(series: &[Series], outcomes: &BTreeMap<Kind, Outcomes>) -> Result<(), S
     for (kind, Outcomes { vanished, failed, last_error }) in outcomes {
         println!("| {kind:?} | {vanished} | {failed} | {last_error} |");
         if *failed as f64 > TOLERANCE * *vanished as f64 {
-            failures.push(format!("{failed} clients of the kind {kind:?} failed"));
+            failures.push(format!("{failed} {kind:?} clients failed"));
         }
     }
     println!("\n| figure | middle of the run | end | level |\n| --- | --- | --- | --- |");

@@ -1,6 +1,6 @@
-//! `load space`: the size of the data folder while containers of limited size are written to continuously.
+//! `load space`: the size of the data directory while size-limited containers are written to continuously.
 //!
-//! It starts its own cluster and uses the metrics of the first node's folder. The live data are the contents of the
+//! The command starts its own cluster and reads the disk metrics of the first node. Live data is the content of the
 //! instances that the containers keep.
 
 use std::path::{Path, PathBuf};
@@ -14,9 +14,9 @@ use cluster_tests::binaries;
 use cluster_tests::cluster::{Cluster, Config};
 use cluster_tests::metrics::Metrics;
 
-/// Interval of the rows.
+/// Interval between rows.
 const ROW: Duration = Duration::from_secs(10);
-/// Pause after the last write: the log is purged, and its files are freed, every few seconds.
+/// Delay after the last write, because the log is purged and its files are freed only every few seconds.
 const SETTLES: Duration = Duration::from_secs(15);
 
 /// Options of `load space`.
@@ -25,7 +25,7 @@ pub(crate) struct Options {
     /// Number of creates.
     #[arg(long, default_value_t = 10_000_000)]
     creates: u64,
-    /// Time limit in seconds.
+    /// Maximum duration of the run in seconds.
     #[arg(long, default_value_t = 480)]
     seconds_max: u64,
     /// Number of containers, each in its own application.
@@ -37,21 +37,22 @@ pub(crate) struct Options {
     /// Size of the random content in bytes.
     #[arg(long, default_value_t = 256)]
     bytes: usize,
-    /// Number of members; a single one handles more creates per second, and its folder resembles those of three.
+    /// Number of nodes. A single node handles more creates per second, and its data directory is similar to that of a
+    /// node in a three-node cluster.
     #[arg(long, default_value_t = 3)]
     nodes: usize,
     /// Number of connections.
     #[arg(short, long, default_value_t = 64)]
     connections: usize,
-    /// Folder with the programs `banyan` and `banyan-edge` (default: build them).
+    /// Directory with the binaries `banyan` and `banyan-edge` (default: build them).
     #[arg(long)]
     programs: Option<PathBuf>,
 }
 
-/// Writes, and prints a row every few seconds.
+/// Creates instances, and prints a row every few seconds.
 ///
 /// # Errors
-/// The cluster refuses requests, or a node does not return its metrics.
+/// The cluster rejects requests, or a node does not return its metrics.
 pub(crate) async fn run(options: Options) -> Result<(), String> {
     if let Some(folder) = &options.programs {
         binaries::use_folder(folder);
@@ -81,7 +82,7 @@ pub(crate) async fn run(options: Options) -> Result<(), String> {
     while creates < options.creates && start.elapsed().as_secs() < options.seconds_max {
         let measurement = drive(&mut workers, Pace::Closed, ROW).await;
         if measurement.succeeded() == 0 {
-            return Err(format!("nothing is taken: {:?}", measurement.errors));
+            return Err(format!("no write succeeded: {:?}", measurement.errors));
         }
         creates += measurement.succeeded();
         row(&cluster, creates, measurement.rate(), live).await?;
@@ -111,7 +112,7 @@ async fn row(cluster: &Cluster, creates: u64, per_second: f64, live: u64) -> Res
     Ok(())
 }
 
-/// Returns the disk space used by the files below a folder, without holes.
+/// Returns the disk space allocated to the files below a directory, excluding holes.
 fn allocated(folder: &Path) -> u64 {
     use std::os::unix::fs::MetadataExt;
     let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();

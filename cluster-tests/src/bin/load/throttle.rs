@@ -1,4 +1,4 @@
-//! Limits a process to a part of a core, with a control group (version 1) and a CPU quota. Needs root.
+//! Limits a process to a fraction of a core with a cgroup v1 CPU quota. Requires root.
 
 use std::fs;
 use std::path::PathBuf;
@@ -6,7 +6,7 @@ use std::path::PathBuf;
 const ROOT: &str = "/sys/fs/cgroup/cpu";
 const PERIOD_US: u64 = 20_000;
 
-/// A throttled process; the limit ends when this value is dropped.
+/// A throttled process. Dropping this value removes the limit.
 pub(crate) struct Throttle {
     pid: u32,
     group: PathBuf,
@@ -16,7 +16,7 @@ impl Throttle {
     /// Limits `pid`, with all its threads, to `cores` of a core.
     ///
     /// # Errors
-    /// The system has no such control groups, or does not allow to create one.
+    /// The system has no cgroup v1 CPU controller, or does not permit creating a cgroup.
     pub(crate) fn new(pid: u32, cores: f64) -> Result<Throttle, String> {
         let group = PathBuf::from(format!("{ROOT}/banyan-load-{}-{pid}", std::process::id()));
         let failed = |error: std::io::Error| format!("{}: {error}", group.display());
@@ -34,10 +34,10 @@ impl Throttle {
 
 impl Drop for Throttle {
     fn drop(&mut self) {
-        // A process that has ended belongs to no group any more.
+        // This fails harmlessly if the process has exited, because it then belongs to no cgroup.
         let _ = fs::write(format!("{ROOT}/cgroup.procs"), self.pid.to_string());
         if let Err(error) = fs::remove_dir(&self.group) {
-            eprintln!("{} is left behind: {error}", self.group.display());
+            eprintln!("failed to remove cgroup {}: {error}", self.group.display());
         }
     }
 }

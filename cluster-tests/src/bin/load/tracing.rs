@@ -1,7 +1,7 @@
-//! `load compare tracing`: the cost of tracing no requests, one percent of them, and all.
+//! `load compare tracing`: the overhead of tracing 0%, 1% and 100% of the requests.
 //!
-//! Three clusters take turns, so that a drift of the machine's speed affects all of them equally. The collectors run in
-//! this process.
+//! Three clusters are measured alternately, so that drift in the machine's speed affects them equally. The collectors
+//! run in this process.
 
 use std::path::Path;
 use std::rc::Rc;
@@ -13,7 +13,7 @@ use cluster_tests::binaries;
 use cluster_tests::cluster::{Cluster, Config};
 use cluster_tests::collector::Collector;
 
-/// Name of each row, and the share of traced requests; `None`: traces are not exported.
+/// The name and the sampling ratio of each row; `None`: traces are not exported.
 const SHARES: [(&str, Option<&str>); 3] = [("off", None), ("1%", Some("0.01")), ("all", Some("1"))];
 const TURNS: usize = 5;
 const CONNECTIONS: usize = 64;
@@ -22,7 +22,7 @@ const CONTAINERS: usize = 64;
 /// Runs the measurements and prints the table.
 ///
 /// # Errors
-/// A cluster refuses requests.
+/// A cluster rejects requests.
 pub(crate) async fn run(folder: &Path, duration: Duration) -> Result<(), String> {
     let mut clusters = Vec::new();
     for (name, share) in SHARES {
@@ -49,7 +49,7 @@ pub(crate) async fn run(folder: &Path, duration: Duration) -> Result<(), String>
         for (name, _, workers, rates, _) in &mut clusters {
             let measurement = drive(workers, Pace::Closed, duration).await;
             if measurement.succeeded() == 0 {
-                return Err(format!("{name}: nothing is written: {:?}", measurement.errors));
+                return Err(format!("{name}: no write succeeded: {:?}", measurement.errors));
             }
             rates.push(measurement.succeeded() as f64 / duration.as_secs_f64());
         }

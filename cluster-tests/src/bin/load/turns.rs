@@ -1,4 +1,4 @@
-//! Works that take turns, because the machine's speed changes within a minute.
+//! Workloads that are measured in alternating turns, because the machine's speed changes within a minute.
 
 use std::time::Duration;
 
@@ -6,10 +6,10 @@ use crate::observe::{ObservedProcesses, ResourceUsage};
 use crate::pace::{Measurement, Worker};
 use crate::report::{Row, measure};
 
-/// Longest turn. A shorter one would end before the cluster has written the state of its creates.
+/// Maximum length of a turn. A shorter turn would end before the cluster has flushed the state of its creates.
 pub(super) const TURN: Duration = Duration::from_secs(2);
 
-/// One row, and the sum of its turns so far.
+/// One row's workload, and the accumulated measurements of its turns.
 pub(super) struct Turns<'a, W> {
     what: &'static str,
     workers: Vec<W>,

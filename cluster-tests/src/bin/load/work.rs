@@ -1,5 +1,5 @@
-//! Requests of the HTTP workers: creates of contentInstances, retrieves of `latest`, a mix, or any request to an idle
-//! server.
+//! Requests of the HTTP workers: contentInstance creates, retrieves of `latest`, or a mix, sent to an edge or to the
+//! no-op server.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use cluster_tests::http::{Connection, Error};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
-/// 64 letters that need no escaping in XML: each random byte gives one letter, and the text is incompressible.
+/// 64 characters that need no escaping in XML. Each random byte selects one, so the text is incompressible.
 const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
 /// A container under load, with its prepared requests.
@@ -26,7 +26,7 @@ pub(crate) struct Container {
     latest: Vec<u8>,
 }
 
-/// A request with a gap for random letters.
+/// A request with a placeholder for random characters.
 #[derive(Clone, Debug)]
 struct Template {
     bytes: Vec<u8>,
@@ -54,7 +54,8 @@ impl Container {
         }
     }
 
-    /// Returns the same container of an application, whose instances are created by oneM2M, at its address by names.
+    /// Returns a copy of this container that creates instances through oneM2M, using the container's structured
+    /// address.
     #[must_use]
     pub(crate) fn by_onem2m(&self, host: &str) -> Container {
         let names = self.path.trim_start_matches("/m2m/applications/").replace("/containers/", "/");
@@ -76,7 +77,7 @@ impl Container {
 /// instance into each, so that `latest` exists. Existing containers are kept.
 ///
 /// # Errors
-/// The unexpected response of the cluster.
+/// The cluster returns an unexpected response.
 pub(crate) async fn set_up(
     edge: &str,
     run: &str,
@@ -92,10 +93,10 @@ pub(crate) async fn set_up(
     Ok(containers)
 }
 
-/// Like [`set_up`], without an instance in the containers.
+/// Like [`set_up`], but leaves the containers empty.
 ///
 /// # Errors
-/// The unexpected response of the cluster.
+/// The cluster returns an unexpected response.
 pub(crate) async fn set_up_empty(edge: &str, run: &str, count: usize) -> Result<Vec<Container>, String> {
     let mut containers = Vec::with_capacity(count);
     for index in 0..count {
@@ -107,7 +108,7 @@ pub(crate) async fn set_up_empty(edge: &str, run: &str, count: usize) -> Result<
 /// Creates a container in its own application that keeps at most `instances`.
 ///
 /// # Errors
-/// The unexpected response of the cluster.
+/// The cluster returns an unexpected response.
 pub(crate) async fn limited(
     edge: &str,
     name: &str,
@@ -119,7 +120,7 @@ pub(crate) async fn limited(
     Ok(container)
 }
 
-/// Creates the instance that requests for the latest one find at first.
+/// Creates an initial instance, so that `latest` exists.
 async fn create_first(edge: &str, container: &Container) -> Result<(), String> {
     let from = container.path.split("/containers/").next().unwrap_or_default();
     let instance = body::content_instance(None, "first");
@@ -162,7 +163,7 @@ pub(crate) enum Work {
     },
 }
 
-/// A connection to an edge, or to the idle server.
+/// A connection to an edge, or to the no-op server.
 #[derive(Debug)]
 pub(crate) struct HttpWorker {
     to: String,
@@ -208,7 +209,7 @@ impl HttpWorker {
         let status = match answer {
             Ok(Ok(answer)) => answer.status,
             Ok(Err(error)) => return Err(describe(&error)),
-            Err(_) => return Err("no answer in time".to_owned()),
+            Err(_) => return Err("response timeout".to_owned()),
         };
         if connection.is_open() {
             self.connection = Some(connection);
@@ -255,7 +256,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_prepared_create_is_a_whole_request() {
+    fn a_prepared_create_is_a_complete_request() {
         let container = Container::new("h:1", "/m2m/applications/a/containers/c", "/m2m/applications/a", 256);
         let text = String::from_utf8(container.create.bytes.clone()).unwrap();
         let (head, body) = text.split_once("\r\n\r\n").unwrap();

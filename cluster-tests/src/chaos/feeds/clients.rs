@@ -70,7 +70,7 @@ pub(super) struct Client {
     coap: Option<coap::Client>,
 }
 
-/// The status of a response, written as in HTTP, and its body.
+/// The status of a response, as an HTTP status code, and its body.
 type Response = (u16, Vec<u8>);
 
 impl Client {
@@ -129,7 +129,7 @@ impl Client {
         self.judge(response.ok()).err().unwrap_or(Answer::Acknowledged)
     }
 
-    /// Returns the body of a successful response. `None` stands for a timeout.
+    /// Returns the body of a successful response. `response` is `None` after a timeout.
     fn judge(&mut self, response: Option<io::Result<Response>>) -> Result<Vec<u8>, Answer> {
         let answer = match response {
             Some(Ok((200..300, body))) => return Ok(body),

@@ -52,7 +52,7 @@ impl Corruption {
     fn apply(self, bytes: &mut [u8]) {
         for start in 0..bytes.len().saturating_sub(VALUE_DIGITS - 1) {
             let value = &mut bytes[start..start + VALUE_DIGITS];
-            // The zeros tell a value from a timestamp.
+            // The zeros distinguish a value from a timestamp.
             if !value.starts_with(MARKER.as_bytes()) || !value[MARKER.len() + 1..].starts_with(b"0000") {
                 continue;
             }
@@ -173,7 +173,7 @@ async fn forward(
     }
 }
 
-/// Relays between one client and the edge that sent last, because any edge may notify an observer.
+/// Relays between one client and the edge that sent most recently, because any edge may notify an observer.
 async fn relay_datagrams(
     socket: UdpSocket,
     mut server: SocketAddr,

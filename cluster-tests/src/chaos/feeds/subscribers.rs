@@ -25,19 +25,19 @@ use crate::oracle::Answer;
 use crate::sse::EventStream;
 use crate::subscriber::Subscriber;
 
-/// Timeout for a connection and its subscription. A persistent session first waits for its previous connection to end.
+/// Timeout for connecting and subscribing. A persistent session first waits for its previous connection to close.
 const OPENS_WITHIN: Duration = Duration::from_secs(10);
-/// Time for which the client of a persistent session stays away after it has left.
+/// Time for which the client of a persistent session stays offline after it disconnects.
 const AWAY: Duration = Duration::from_millis(1_500);
-/// Interval at which a CoAP observer repeats its registration until it has a response.
+/// Interval at which a CoAP observer retries its registration until it receives a response.
 const REGISTER_AGAIN: Duration = Duration::from_secs(2);
 
-/// A way to subscribe.
+/// A kind of subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     /// A wildcard subscription that ends with its connection.
     MqttClean,
-    /// A wildcard subscription whose client often disconnects, and continues at the other edge.
+    /// A wildcard subscription whose client often disconnects and resumes at the other edge.
     MqttPersistent(QoS),
     /// A live stream of readings for each feed, resumed with `Last-Event-ID`.
     Events,
@@ -48,7 +48,8 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    /// In the order in which they start. The persistent sessions are last, so that the writers start while they are away.
+    /// All kinds, in start order. The persistent sessions are last, so that the writers start while those clients are
+    /// offline.
     pub(super) const ALL: [Kind; 6] = [
         Kind::Events,
         Kind::CoapObserve,
@@ -112,7 +113,7 @@ impl Log {
 /// All subscribers of a round. Dropping this value stops them.
 pub(super) struct Subscribers {
     started_at: Instant,
-    /// The kind of each client, and the feed that it follows unless it follows all.
+    /// Each client's kind, and the feed that it follows (`None`: all feeds).
     logs: Vec<(Kind, Option<Protocol>, Log)>,
     persistent_ids: Vec<String>,
     tasks: JoinSet<()>,
@@ -170,7 +171,7 @@ impl Subscribers {
         all
     }
 
-    /// Waits until every client has an open subscription, so that it is promised the next value.
+    /// Waits until every client has an open subscription, so that it is guaranteed to receive the next value.
     pub(super) async fn wait_until_subscribed(&self) {
         until_success("subscribing", async || match self.logs.iter().find(|(.., log)| !log.is_open()) {
             Some((kind, ..)) => Err(format!("the {} has no subscription", kind.checker())),
@@ -179,7 +180,7 @@ impl Subscribers {
         .await;
     }
 
-    /// Returns what the subscriptions of one kind have delivered of a feed so far.
+    /// Returns the values of a feed that the subscriptions of one kind have delivered so far.
     pub(super) fn subscriptions(&self, kind: Kind, feed: &Feed, server: &Subscriber) -> Vec<Subscription> {
         let is_wanted = |(own, protocol, _): &&(Kind, Option<Protocol>, Log)| {
             *own == kind && protocol.is_none_or(|protocol| protocol == feed.protocol)
@@ -202,12 +203,12 @@ impl Subscribers {
         log.0.lock().iter().map(subscription).collect()
     }
 
-    /// Stops the clients, and ends their persistent sessions at this edge.
+    /// Stops the clients, and deletes their persistent sessions through this edge.
     pub(super) async fn end(mut self, mqtt: &str) {
         self.tasks.shutdown().await;
         for client_id in &self.persistent_ids {
             let login = Login { client_id, is_persistent: false, keep_alive_s: 0 };
-            until_success("ending an MQTT session", async || {
+            until_success("deleting an MQTT session", async || {
                 let connect = async { Connection::open(TcpStream::connect(mqtt).await?, login).await };
                 within(connect).await.map(drop).map_err(|error| error.to_string())
             })
@@ -249,7 +250,7 @@ impl MqttSubscriber {
         }
     }
 
-    /// Receives messages until the connection breaks or the client leaves.
+    /// Receives messages until the connection breaks or the client disconnects.
     async fn connect(&mut self, edge: SocketAddr) -> io::Result<()> {
         let (is_persistent, qos) = match self.kind {
             Kind::MqttPersistent(qos) => (true, qos),
@@ -269,7 +270,7 @@ impl MqttSubscriber {
         })
         .await?;
         self.log.open();
-        // A new session leaves at its first retained message, before the server has seen any acknowledgement.
+        // A new session disconnects at its first retained message, before the server has seen any acknowledgement.
         let stay_ms = if is_new { 0 } else { self.rng.random_range(1_000..8_000) };
         let leaves_at = Instant::now() + Duration::from_millis(stay_ms);
         loop {
@@ -334,7 +335,7 @@ async fn subscribe_onem2m(feed: &Feed, edges: Vec<Edge>, target: SocketAddr) {
     let mut client = Client::new(Protocol::Onem2m, edges);
     let url = format!("http://{target}/{}", feed.topic());
     until_success("a oneM2M subscription", async || match client.subscribe_onem2m(feed, &url).await {
-        // An earlier request succeeded without a response.
+        // 409 means that an earlier attempt succeeded but its response was lost.
         Answer::Acknowledged | Answer::Refused(409) => Ok(()),
         answer => Err(format!("{answer:?}")),
     })
@@ -388,7 +389,7 @@ async fn receive_notifications(feed: &Feed, edge: SocketAddr, log: &Log) -> io::
         } else if message.code != Code::EMPTY {
             if log.is_open() {
                 return Err(io::Error::other(format!(
-                    "the edge ended the observation with {}",
+                    "the edge canceled the observation with {}",
                     message.code
                 )));
             }

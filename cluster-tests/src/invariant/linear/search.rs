@@ -1,5 +1,5 @@
-//! The search for an order. It uses a list of calls and returns by time; an operation is removed from the list when it
-//! gets its place in the order, and restored if that leads nowhere.
+//! The linearizability search, over a list of calls and returns sorted by time. An operation is removed from the list
+//! when it is placed in the order, and restored on backtracking.
 
 use std::collections::HashSet;
 
@@ -16,7 +16,7 @@ pub(super) enum SearchResult {
 /// An examined partial order: the operations in it, and the value after them.
 type ExaminedOrder = (usize, Vec<u64>, u32);
 
-/// An operation with a place in the order.
+/// An operation that has been placed in the order.
 struct OrderedOperation {
     span: usize,
     value_before: u32,
@@ -75,7 +75,7 @@ pub(super) fn order(spans: &[Span], steps_max: u64) -> (SearchResult, u64) {
             at = events.next(at);
             continue;
         }
-        // An operation without a place must have happened by now: undo the last choice.
+        // An operation that is not placed yet must have taken effect by now, so backtrack.
         loop {
             let Some(last) = placed.pop() else { return (SearchResult::None, steps) };
             events.restore(last.span);
@@ -89,11 +89,11 @@ pub(super) fn order(spans: &[Span], steps_max: u64) -> (SearchResult, u64) {
     }
 }
 
-/// Calls and returns by time, in a doubly linked ring; 0 is its end.
+/// Calls and returns by time, in a circular doubly linked list with sentinel 0.
 struct Events {
     next: Vec<usize>,
     previous: Vec<usize>,
-    /// For each event the operation that it begins, if any.
+    /// For each event, the operation that it starts, if any.
     begins: Vec<Option<usize>>,
     /// For each operation its call and its return.
     of: Vec<(usize, usize)>,
@@ -134,7 +134,7 @@ impl Events {
         self.previous[event]
     }
 
-    /// Returns the operation that begins here; `None` at a return and at the end.
+    /// Returns the operation that starts at this event; `None` for a return and for the sentinel.
     fn call(&self, event: usize) -> Option<usize> {
         self.begins[event]
     }
@@ -143,7 +143,7 @@ impl Events {
         self.of[span].0
     }
 
-    /// Removes both events, which keep their positions.
+    /// Unlinks both events of an operation. The events keep their own links, so that they can be restored.
     fn remove(&mut self, span: usize) {
         let (call, end) = self.of[span];
         for event in [call, end] {
@@ -154,7 +154,7 @@ impl Events {
         }
     }
 
-    /// Undoes [`Events::lift`], in reverse order of the removals.
+    /// Undoes `Events::remove`; must be called in reverse order of the removals.
     fn restore(&mut self, span: usize) {
         let (call, end) = self.of[span];
         for event in [end, call] {
@@ -166,7 +166,7 @@ impl Events {
     }
 }
 
-/// The set of operations that have a place, with a bit for each.
+/// The set of placed operations, as a bit set.
 struct OperationSet {
     words: Vec<u64>,
 }
@@ -184,8 +184,8 @@ impl OperationSet {
         self.words[span / 64] &= !(1 << (span % 64));
     }
 
-    /// Returns the key of this set, without the full words at the front and the empty ones at the end. Nearly all
-    /// operations before some moment have a place, so a step of a history of any length needs only a few words.
+    /// Returns the key of this set, without the leading full words and the trailing empty words. Nearly all operations
+    /// before some point in time are placed, so the key needs only a few words however long the history is.
     fn key(&self, value: u32) -> ExaminedOrder {
         let full = self.words.iter().take_while(|&&word| word == u64::MAX).count();
         let used = self.words.iter().rposition(|&word| word != 0).map_or(0, |last| last + 1);

@@ -66,7 +66,7 @@ fn an_empty_history_is_linearizable() {
 }
 
 #[test]
-fn reads_under_a_write_may_see_it_or_not() {
+fn reads_concurrent_with_a_write_may_or_may_not_see_it() {
     good(
         "read - 0-1
           write a 2-10
@@ -77,7 +77,7 @@ fn reads_under_a_write_may_see_it_or_not() {
 }
 
 #[test]
-fn writes_that_overlap_take_the_order_that_the_reads_want() {
+fn concurrent_writes_are_ordered_to_match_the_reads() {
     good(
         "write a 0-10
           write b 0-10
@@ -138,12 +138,12 @@ fn a_value_that_nobody_wrote_is_found() {
 }
 
 #[test]
-fn a_read_of_what_was_not_yet_written_is_found() {
+fn a_read_of_a_future_write_is_found() {
     bad("read a 0-1\nwrite a 2-3", "read a 0-1");
 }
 
 #[test]
-fn a_write_that_comes_back_from_the_dead_is_found() {
+fn an_overwritten_value_that_reappears_is_found() {
     bad(
         "write a 0-?
          write b 1-2
@@ -183,7 +183,7 @@ fn a_write_of_unknown_outcome_may_happen_late_or_never() {
 }
 
 #[test]
-fn a_write_of_unknown_outcome_that_was_seen_is_not_unseen() {
+fn a_write_of_unknown_outcome_cannot_be_undone_once_read() {
     bad(
         "write a 0-1
          write b 2-?
@@ -210,12 +210,12 @@ fn a_value_written_twice_may_come_back() {
 }
 
 #[test]
-fn a_read_without_an_answer_says_nothing() {
+fn a_read_without_a_response_is_ignored() {
     good("write a 0-1\nread z 2-?");
 }
 
 #[test]
-fn registers_are_judged_by_themselves_and_named() {
+fn registers_are_checked_separately_and_named_in_the_error() {
     good("x write a 0-1\ny write b 0-1\nx read a 2-3\ny read b 2-3");
     let failure = check(&history("x write a 0-1\ny write b 0-1\nx read a 2-3\ny read a 2-3"), 100);
     let text = failure.unwrap_err().to_string();
@@ -224,14 +224,14 @@ fn registers_are_judged_by_themselves_and_named() {
 }
 
 #[test]
-fn a_search_that_takes_too_long_is_no_pass() {
+fn a_search_that_exceeds_the_step_limit_fails() {
     let text = "write a 0-1\nwrite b 2-3\nwrite c 4-5";
     assert!(matches!(check(&history(text), 2), Err(Failure::GaveUp { steps: 2, .. })));
     good(text);
 }
 
 #[test]
-fn a_long_history_with_many_writes_at_once_costs_a_few_steps_an_operation() {
+fn a_long_history_with_concurrent_writes_needs_few_steps_per_operation() {
     // Six clients whose operations always overlap; every sixth write has an unknown outcome, and each value is read
     // twice.
     let mut text = String::new();
@@ -301,7 +301,7 @@ fn random_history(rng: &mut StdRng) -> Vec<Operation> {
         .collect()
 }
 
-/// Without proptest: a violation already reports the smallest subset, and a seed repeats the history.
+/// proptest is not needed: a violation already reports a minimal subset, and a seed reproduces the history.
 #[test]
 fn the_search_agrees_with_trying_every_order() {
     let mut orders = 0;

@@ -29,9 +29,9 @@ const SLOW: usize = 2_000;
 /// Number of sockets for attacks that send requests.
 const BUSY: usize = 16;
 const SOURCE: &str = "127.0.0.2:0";
-/// The source address of the honest clients.
+/// Source address of the legitimate clients.
 const SOURCE_OF_HONEST: &str = "127.0.0.1:0";
-/// Pause after a refusal.
+/// Delay before a slow attack reconnects.
 const PAUSE: Duration = Duration::from_millis(250);
 const ANSWER_WITHIN: Duration = Duration::from_secs(15);
 
@@ -45,13 +45,13 @@ pub(super) struct Attack {
 
 #[derive(Clone)]
 enum Kind {
-    /// Sends `begin`, then one octet per second if `trickle` is set.
+    /// Sends `begin`, then one byte per second if `trickle` is set.
     Slow { begin: Vec<u8>, trickle: bool },
     /// Sends these requests in turn, each over a new connection.
     Requests(Arc<[(&'static str, Vec<u8>)]>),
-    /// Makes handshakes with a certificate of an unknown CA.
+    /// Performs handshakes with a certificate from an unknown CA.
     Certificates(Arc<ClientConfig>),
-    /// Makes handshakes with a wrong key.
+    /// Performs handshakes with a wrong key.
     Keys(Arc<PskConnector>),
 }
 
@@ -85,11 +85,11 @@ impl Attack {
         rows.into_iter().map(attack).collect()
     }
 
-    /// Runs until it is dropped.
+    /// Runs the attack until the future is dropped.
     async fn run(self, tally: &Tally) {
         let count = if matches!(self.kind, Kind::Slow { .. }) { SLOW } else { BUSY };
         let one = async |number: usize| {
-            // Spread the start of the sockets.
+            // Stagger the connection attempts.
             sleep(Duration::from_micros(300) * u32::try_from(number).unwrap_or(u32::MAX)).await;
             for turn in number.. {
                 let response = match self.attack_once(turn, tally).await {
@@ -120,7 +120,7 @@ impl Attack {
             Kind::Certificates(client) => {
                 let name = "nscl".try_into().map_err(io::Error::other)?;
                 let mut stream = TlsConnector::from(Arc::clone(client)).connect(name, stream).await?;
-                // In TLS 1.3 the refusal follows the handshake.
+                // In TLS 1.3, the server rejects a certificate only after the client's handshake has completed.
                 stream.read_exact(&mut [0]).await?;
                 Ok("a session".to_owned())
             }
@@ -167,12 +167,12 @@ fn summary(answer: &[u8]) -> String {
     match answer.strip_prefix(b"HTTP/1.1 ") {
         Some(rest) => String::from_utf8_lossy(&rest[..rest.len().min(3)]).into_owned(),
         None if answer.first() == Some(&21) => "alert".to_owned(),
-        None if answer.is_empty() => "closed without an answer".to_owned(),
-        None => "something else".to_owned(),
+        None if answer.is_empty() => "closed without a response".to_owned(),
+        None => "unrecognized response".to_owned(),
     }
 }
 
-/// Heads that two parsers could interpret differently.
+/// Returns ambiguous request heads, which two parsers could interpret differently.
 fn two_readings() -> Vec<(&'static str, Vec<u8>)> {
     let head = "POST /m2m/applications HTTP/1.1\r\nHost: nscl\r\nFrom: /m2m/applications/mallory\r\nContent-Type: application/xml\r\n";
     let smuggled = "0\r\n\r\nGET /m2m HTTP/1.1\r\nHost: nscl\r\n\r\n";
@@ -187,7 +187,7 @@ fn two_readings() -> Vec<(&'static str, Vec<u8>)> {
     ]
 }
 
-/// Bodies that grow or nest when they are parsed.
+/// Returns requests whose bodies expand or nest deeply when parsed.
 fn bombs() -> Vec<(&'static str, Vec<u8>)> {
     let m2m = r#"xmlns:m2m="http://uri.etsi.org/m2m""#;
     let entities: String = ('b'..='j')
@@ -221,7 +221,7 @@ fn bombs() -> Vec<(&'static str, Vec<u8>)> {
     .into()
 }
 
-/// Number of each response.
+/// Number of occurrences of each response.
 type Tally = Mutex<BTreeMap<String, u64>>;
 
 /// A running attack, in a separate thread.
@@ -250,7 +250,7 @@ impl Attackers {
         Ok(Attackers { tally, stop, thread: thread.map_err(|e| e.to_string())? })
     }
 
-    /// Stops the attack and returns the responses with their numbers.
+    /// Stops the attack and returns each response with its count.
     pub(super) fn end(self) -> Result<String, String> {
         drop(self.stop);
         let result = self.thread.join().map_err(|_| "an attacker panicked".to_owned())?;

@@ -1,4 +1,4 @@
-//! `load compare catch-up`: how a node catches up that was away during many writes, and how long it takes.
+//! `load compare catch-up`: how, and how fast, a node catches up after missing many writes.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -53,18 +53,18 @@ pub(super) async fn run(options: &Options, cluster: &mut Cluster) -> Result<(), 
         }
     };
     println!(
-        "\na node that missed {missed} writes had everything {:.1} s after its start (opening included), {}",
+        "\na node that missed {missed} writes caught up {:.1} s after its start (including opening its storage), {}",
         caught_up.took.as_secs_f64(),
         match caught_up.snapshots_installed {
-            0 => "by log".to_owned(),
-            snapshots => format!("{snapshots} groups by snapshot, the rest by log"),
+            0 => "from the log".to_owned(),
+            snapshots => format!("{snapshots} groups from snapshots, the rest from the log"),
         }
     );
     println!(
-        "of 200 writes/s to the others meanwhile the longest took {longest_ms:.0} ms ({:.0} ms in the 5 s before) and {failed} failed",
+        "during catch-up, at 200 writes/s, the slowest write took {longest_ms:.0} ms ({:.0} ms in the 5 s before) and {failed} failed",
         before.quantile_ms(1.0)
     );
-    // Check the stored instances, too: none may have been lost.
+    // Also verify that no stored instance was lost.
     let mut device = Device::new(edges, "/m2m/applications/load-away-0");
     let collection = format!("{}/contentInstances", containers[0].path);
     let count = oracle::stored(&mut device, &collection).await?.len();

@@ -16,7 +16,7 @@ const CONNECTIONS: usize = 64;
 /// Compares full containers: each create evicts an instance, so both keep their size while they are measured.
 pub(super) async fn run(options: &Options, cluster: &Cluster) -> Result<Vec<Row>, String> {
     let [small, large] = options.instances[..] else {
-        return Err("--instances wants two numbers".to_owned());
+        return Err("--instances requires two numbers, such as 1000,500000".to_owned());
     };
     let edges = cluster.edges();
     let mut containers: Vec<Rc<[Container]>> = Vec::new();
@@ -29,7 +29,7 @@ pub(super) async fn run(options: &Options, cluster: &Cluster) -> Result<Vec<Row>
     for (name, work) in [("create", Work::Create), ("latest", Work::Latest)] {
         let mut rate = [0.0; 2];
         for round in 0..ROUNDS {
-            // Alternate the order, so that a drift of the host's speed favours neither.
+            // Alternate the order, so that drift in the host's speed favors neither container.
             for which in if round % 2 == 0 { [0, 1] } else { [1, 0] } {
                 let mut workers =
                     HttpWorker::many(&edges, &containers[which], work, CONNECTIONS, round as u64);
@@ -45,7 +45,7 @@ pub(super) async fn run(options: &Options, cluster: &Cluster) -> Result<Vec<Row>
     Ok(rows)
 }
 
-/// Returns a container with as many instances as it may have.
+/// Returns a container that is filled to its maxNrOfInstances.
 pub(super) async fn full(edges: &[String], instances: u64, bytes: usize) -> Result<Rc<[Container]>, String> {
     let container = limited(&edges[0], &format!("full-{instances}"), instances, bytes).await?;
     let path = container.path.clone();

@@ -1,5 +1,5 @@
-//! `load compare readings`: the CPU of a value that is sent over MQTT, in a batch, again, or to observers, and of reading the
-//! newest of a large container, each beside that of a create.
+//! `load compare readings`: the CPU cost of a value that is sent over MQTT, batched, resent or watched, and of reading
+//! the newest values in a large container, each relative to a create.
 
 use std::time::Duration;
 
@@ -14,17 +14,17 @@ use cluster_tests::mqtt::Publisher;
 
 const CONNECTIONS: usize = 64;
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// Octets of a value.
+/// Size of a value.
 const VALUE_BYTES: usize = 8;
-/// Readings in a batch: a day of quarter-hours.
+/// Number of readings in a batch: one day at 15-minute intervals.
 const BATCH: u64 = 96;
 const QUARTER_S: u64 = 900;
-/// Octets of a batch, about.
+/// Approximate size of a batch.
 const BATCH_BYTES: usize = 2_200;
-/// Beginning of the first batch, in seconds since 1970.
+/// Start of the first batch, in seconds since the Unix epoch.
 const FIRST_S: u64 = 1_700_000_000;
 
-/// Compares the ways of a value.
+/// Compares the ways to write and read values.
 pub(super) async fn run(options: &Options, cluster: &Cluster) -> Result<Vec<Row>, String> {
     let edges = cluster.edges();
     let instances = options.instances.iter().copied().max().unwrap_or_default();
@@ -32,7 +32,7 @@ pub(super) async fn run(options: &Options, cluster: &Cluster) -> Result<Vec<Row>
     let containers = set_up(&edges[0], "readings", CONNECTIONS, VALUE_BYTES).await?;
     let observed = set_up(&edges[0], "observed", CONNECTIONS, VALUE_BYTES).await?;
     let texts = set_up(&edges[0], "texts", CONNECTIONS, BATCH_BYTES).await?;
-    // Batches arrive in the order of measurement only where nothing newer is.
+    // Batches arrive in measurement order only if the container has no newer instance.
     let batches = set_up_empty(&edges[0], "batches", CONNECTIONS).await?;
     let repeated = set_up_empty(&edges[0], "repeated", CONNECTIONS).await?;
     let mut observers = Vec::new();
@@ -102,7 +102,7 @@ pub(super) async fn run(options: &Options, cluster: &Cluster) -> Result<Vec<Row>
     Ok(rows)
 }
 
-/// Receives the new instances of a container until it is aborted.
+/// Watches a container for new instances until the task is aborted.
 async fn observe(edge: String, container: String) -> Result<(), String> {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     let mut stream = tokio::net::TcpStream::connect(&edge).await.map_err(text)?;
@@ -113,13 +113,13 @@ async fn observe(edge: String, container: String) -> Result<(), String> {
     stream.write_all(request.as_bytes()).await.map_err(text)?;
     let mut received = vec![0; 64 << 10];
     while stream.read(&mut received).await.map_err(text)? > 0 {}
-    Err("the stream ended".to_owned())
+    Err("the event stream closed".to_owned())
 }
 
-/// Writes a request to an edge for a container, with a number.
+/// Builds a request from an edge address, a container path and a sequence number.
 type MakeRequest = fn(&str, &str, u64) -> Vec<u8>;
 
-/// Sends requests that `make` writes for a container and a number.
+/// Sends the requests that `make` builds for one container.
 struct RequestWorker {
     edge: String,
     path: String,
@@ -173,7 +173,7 @@ fn batch(edge: &str, path: &str, first_s: u64) -> Vec<u8> {
     head(edge, "POST", &format!("{path}/readings"), &rest)
 }
 
-/// A day after the one before.
+/// Returns a batch for the day after the previous batch.
 fn new_batch(edge: &str, path: &str, number: u64) -> Vec<u8> {
     batch(edge, path, FIRST_S + number * BATCH * QUARTER_S)
 }

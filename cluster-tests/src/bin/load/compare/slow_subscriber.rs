@@ -14,8 +14,8 @@ use cluster_tests::subscriber::Subscriber;
 /// Response time of the slow subscriber.
 const SLOW_ANSWER: Duration = Duration::from_millis(500);
 
-/// Compares two equal containers, one with a subscriber that takes 500 ms to respond: the producer's median latencies
-/// in turn. Then the subscriber responds at once and gets what still waits.
+/// Compares the producer's median latency on two identical containers, one of which has a subscriber that takes 500 ms
+/// to respond. The subscriber then responds immediately and receives the backlog.
 pub(super) async fn run(options: &Options, cluster: &Cluster) -> Result<Vec<Row>, String> {
     let edges = cluster.edges();
     let subscriber = Subscriber::start().await;
@@ -47,12 +47,12 @@ pub(super) async fn run(options: &Options, cluster: &Cluster) -> Result<Vec<Row>
     }
     let notified = subscriber.received("/slow").len();
     println!(
-        "\n{}\n\nproducer's p50 with / without the slow subscriber = {:.2}; {notified} notifies delivered",
+        "\n{}\n\nproducer's p50 with / without the slow subscriber = {:.2}; {notified} notifications delivered",
         table(&rows),
         medians[1] / medians[0]
     );
     if notified == 0 {
-        return Err("the slow subscriber got no notify: the figures mean nothing".to_owned());
+        return Err("the slow subscriber received no notification, so the results are invalid".to_owned());
     }
     subscriber.answer_after(Duration::ZERO);
     let start = Instant::now();
@@ -66,7 +66,7 @@ pub(super) async fn run(options: &Options, cluster: &Cluster) -> Result<Vec<Row>
         }
     }
     println!(
-        "{late_notifies} notifies that still waited took {:.2} s without delay",
+        "{late_notifies} queued notifications were delivered in {:.2} s once the subscriber responded immediately",
         (newest - start).as_secs_f64()
     );
     Ok(rows)

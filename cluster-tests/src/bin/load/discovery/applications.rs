@@ -1,6 +1,6 @@
-//! `load compare applications`: what many applications cost as data. One node is filled in steps. After each it is
-//! searched, listed, killed and started, and a new cluster is founded from its backup. Numbers that would take hours to register are
-//! reached by copies in the last backup.
+//! `load compare applications`: the cost of storing many applications. One node is filled in steps. After each step,
+//! the node is searched, listed, killed and restarted, and a new cluster is initialized from its backup. Counts that
+//! would take hours to register are reached by copying an application in the last backup.
 
 use std::cell::Cell;
 use std::ops::Range;
@@ -17,14 +17,14 @@ use cluster_tests::process::{POLL, cpu_time, resident_bytes};
 
 /// Number of applications that the discovery finds.
 const HITS: u64 = 10;
-/// Number of discoveries of which the median is printed.
+/// Number of discoveries over which the median is taken.
 const DISCOVERIES: usize = 101;
 const READY_WITHIN: Duration = Duration::from_secs(1_800);
 
 /// Fills the cluster to each size in turn, measures, and prints the results.
 ///
 /// # Errors
-/// The reason why an application could not be created, or an unexpected response.
+/// An application cannot be created, or a response is unexpected.
 pub(crate) async fn run(
     folder: &Path,
     sizes: &[u64],
@@ -32,10 +32,10 @@ pub(crate) async fn run(
     shards: u64,
 ) -> Result<(), String> {
     if !sizes.is_sorted() || sizes.first().is_none_or(|first| *first < HITS) {
-        return Err(format!("numbers of applications must grow, from at least {HITS}"));
+        return Err(format!("--applications: expected ascending numbers of at least {HITS}, got {sizes:?}"));
     }
     if copied.is_some_and(|size| sizes.last().is_some_and(|last| *last <= HITS || size < *last)) {
-        return Err(format!("--copied needs more than {HITS} applications, and adds to them"));
+        return Err(format!("--copied must be at least the last number in --applications, which must exceed {HITS}"));
     }
     let mut cluster = prepare(folder.join("applications"), shards, None);
     start(&mut cluster).await?;
@@ -50,7 +50,7 @@ pub(crate) async fn run(
         fill(&edge, filled..size).await?;
         let new = (size - filled) as f64;
         println!(
-            "registered: {:.0} a second, {:.0} us of the node's CPU each; memory {} MiB, disk {} MiB",
+            "registered: {:.0} per second, {:.0} us of node CPU each; memory {} MiB, disk {} MiB",
             new / begin.elapsed().as_secs_f64(),
             (cpu_time(node).map_err(text)? - cpu).as_secs_f64() * 1e6 / new,
             resident_bytes(node).map_err(text)? >> 20,
@@ -72,7 +72,7 @@ pub(crate) async fn run(
     let original = folder.join(format!("backup-{filled}"));
     copies::write(&original, &backup, filled - 1, filled..size).await.map_err(|error| error.to_string())?;
     let mut cluster = found(folder.join("copied"), shards, backup.clone(), size).await?;
-    // The disk need not hold two backups.
+    // Free the disk space for the next backup.
     std::fs::remove_dir_all(&backup).map_err(text)?;
     let memory = resident_bytes(cluster.node_pids()[0]).map_err(text)?;
     println!("memory {} MiB, disk {} MiB", memory >> 20, bytes_below(&cluster.data(0)) >> 20);
@@ -89,7 +89,7 @@ fn prepare(folder: PathBuf, shards: u64, restore: Option<PathBuf>) -> Cluster {
 
 async fn restart_and_back_up(cluster: &mut Cluster, size: u64, backup: &Path) -> Result<(), String> {
     cluster.kill_all();
-    println!("start after a kill: {:.2?}", start(cluster).await?);
+    println!("restart after a kill: {:.2?}", start(cluster).await?);
     check(&cluster.edges()[0], size).await?;
 
     let begin = Instant::now();
@@ -100,7 +100,7 @@ async fn restart_and_back_up(cluster: &mut Cluster, size: u64, backup: &Path) ->
 
 async fn found(folder: PathBuf, shards: u64, backup: PathBuf, size: u64) -> Result<Cluster, String> {
     let mut cluster = prepare(folder, shards, Some(backup));
-    println!("founding from the backup: {:.2?}", start(&mut cluster).await?);
+    println!("restore from the backup: {:.2?}", start(&mut cluster).await?);
     check(&cluster.edges()[0], size).await?;
     Ok(cluster)
 }
@@ -133,7 +133,8 @@ async fn fill(edge: &str, numbers: Range<u64>) -> Result<(), String> {
     try_join_all(connections).await.map(drop)
 }
 
-/// Returns the request that registers application `n`. All have a searchString, and the first ones the one that is searched.
+/// Returns the request that registers application `n`. Every application has a searchString; only the first `HITS`
+/// match the search.
 fn registration(host: &str, n: u64) -> String {
     let term = if n < HITS { "wanted".to_owned() } else { format!("group{}", n % 1_000) };
     let end = "</m2m:application>";
@@ -154,7 +155,7 @@ async fn median_discovery(edge: &str) -> Result<Duration, String> {
     Ok(times[DISCOVERIES / 2])
 }
 
-/// Checks that the first applications are found, and that the last one is there.
+/// Checks that discovery finds the first applications, and that the last application exists.
 async fn check(edge: &str, size: u64) -> Result<(), String> {
     discover(edge).await?;
     get(edge, &format!("/m2m/applications/{}", copies::name(size - 1)), "searchString").await
@@ -173,7 +174,7 @@ async fn get(edge: &str, target: &str, expected: &str) -> Result<(), String> {
     }
 }
 
-/// Returns the length of all files below a path. Those that disappear meanwhile do not count.
+/// Returns the total size of the files below a path, ignoring files that are deleted during the scan.
 fn bytes_below(path: &Path) -> u64 {
     match std::fs::read_dir(path) {
         Ok(entries) => entries.flatten().map(|entry| bytes_below(&entry.path())).sum(),

@@ -1,5 +1,5 @@
-//! Writes a backup in which one application of another backup has millions of copies: a hundred times faster than
-//! registering them. It knows the format of snapshot files (`storage/src/snapshot/file.rs`) and the prefixes of keys.
+//! Writes a backup with millions of copies of one application from another backup, which is a hundred times faster than
+//! registering them. Depends on the snapshot file format (`storage/src/snapshot/file.rs`) and on the key prefixes.
 
 use std::error::Error;
 use std::ops::Range;
@@ -9,16 +9,17 @@ use banyan_backup::{Backup, Draft, Part, Place};
 use banyan_model::Timestamp;
 use bytes::{Buf, BufMut};
 
-/// The magic number and the version of a snapshot file.
+/// Size of a snapshot file's magic number and version.
 const HEADER_BYTES: usize = 12;
 const BLOCK_BYTES: usize = 256 << 10;
 const PUT: u8 = 1;
-/// First octet of the keys that begin with the number of their shard.
+/// First byte of the keys that are prefixed with their shard number.
 const OF_SHARD: u8 = 0;
 
 type Record = (Vec<u8>, Vec<u8>);
 
-/// Returns the name of application `number`. All have the same length, so one can replace another inside a record.
+/// Returns the name of application `number`. All names have the same length, so they can be replaced in place in a
+/// record.
 pub(super) fn name(number: u64) -> String {
     format!("meter{number:09}")
 }
@@ -36,7 +37,7 @@ pub(super) async fn write(
     };
     let original = Application::numbered(original);
     let home =
-        manifest.parts.iter().find(|part| owns(part, original.slot)).ok_or("no shard has the original")?;
+        manifest.parts.iter().find(|part| owns(part, original.slot)).ok_or("no shard contains the application to copy")?;
     let mut records = records_of(&std::fs::read(from.join(&home.file))?)?;
     records.retain(|(key, _)| position(key, original.name.as_bytes()).is_some());
     let slots: Vec<(u64, u64)> = numbers.map(|number| (Application::numbered(number).slot, number)).collect();
@@ -71,7 +72,7 @@ impl Application {
         Application { name, slot }
     }
 
-    /// Returns one of this application's records as `other` has it in `shard`.
+    /// Returns a copy of one of this application's records, rewritten for `other` in `shard`.
     fn copy(&self, record: &Record, other: &Application, shard: u64) -> Record {
         let (mut key, mut value) = record.clone();
         replace(&mut key, self.name.as_bytes(), other.name.as_bytes());
@@ -96,7 +97,7 @@ fn replace(mut bytes: &mut [u8], old: &[u8], new: &[u8]) {
     }
 }
 
-/// Reads the file of a group that did not change while it was copied.
+/// Parses the snapshot file of a group that did not change during the backup.
 fn records_of(file: &[u8]) -> Result<Vec<Record>, Box<dyn Error>> {
     let mut rest = &file[HEADER_BYTES..];
     let mut records = Vec::new();

@@ -9,7 +9,7 @@ use super::{OWNER, TIMEOUT};
 use cluster_tests::cluster::Cluster;
 use cluster_tests::process::resident_bytes;
 
-/// Lists a collection and returns a line with the times of its first and last octet, and the additional memory used.
+/// Lists a collection, and returns a line with the time to the first and last byte and the additional memory used.
 pub(super) async fn measure(cluster: &Cluster, edge: &str, path: &str) -> Result<String, String> {
     let pids = cluster.pids();
     let resident = || -> Result<Vec<u64>, String> {
@@ -38,7 +38,7 @@ pub(super) async fn measure(cluster: &Cluster, edge: &str, path: &str) -> Result
         .map(|(before, peak)| format!("{:.0}+{:.1}", mib(*before), mib(peak - before)))
         .collect();
     Ok(format!(
-        "{path}: {members} members, {:.1} MiB; first octet after {:.1} ms, last after {:.0} ms; resident MiB of nodes, then edges: {}",
+        "{path}: {members} members, {:.1} MiB; first byte after {:.1} ms, last after {:.0} ms; resident MiB of nodes, then edges: {}",
         mib(bytes),
         first.as_secs_f64() * 1e3,
         took.as_secs_f64() * 1e3,
@@ -66,7 +66,7 @@ async fn read_list(edge: &str, path: &str, from: &str) -> Result<ListingSummary,
     let mut first = None;
     let mut bytes = 0;
     let mut members = 0;
-    // Keep the end of each part, which may contain the beginning of a member.
+    // Keep the tail of each chunk, because a member may span two chunks.
     let mut buffer = Vec::with_capacity(128 << 10);
     loop {
         let kept_length = buffer.len();
@@ -81,13 +81,13 @@ async fn read_list(edge: &str, path: &str, from: &str) -> Result<ListingSummary,
         first.get_or_insert_with(|| start.elapsed());
         bytes += length as u64;
         let count = |octets: &[u8]| octets.windows(MEMBER.len()).filter(|window| *window == MEMBER).count();
-        // Members within the kept part have been counted before.
+        // Members in the kept tail were already counted.
         members += count(&buffer) - count(&buffer[..kept_length]);
         let cut = buffer.len().saturating_sub(MEMBER.len() - 1);
         buffer.drain(..cut);
     }
     if !buffer.ends_with(b"0\r\n\r\n") && !buffer.ends_with(b">") {
-        return Err(format!("GET {path}: broke off after {members} members"));
+        return Err(format!("GET {path}: response truncated after {members} members"));
     }
     Ok(ListingSummary { first: first.unwrap_or_default(), took: start.elapsed(), bytes, members })
 }

@@ -1,4 +1,4 @@
-//! The clients of the soak. Each goes as far as the point at which the server holds state for it.
+//! The clients of the soak test. Each client proceeds until the server holds state for it.
 
 use std::any::Any;
 use std::io;
@@ -24,10 +24,10 @@ const KEY: &str = "sesame";
 const KEEP_ALIVE_S: u16 = 30;
 /// maxNrOfInstances of the containers.
 const INSTANCES_MAX: u64 = 10;
-/// Time for which a request that creates a resource is repeated, and the delay between the attempts.
+/// Total time for which a create is retried, and the delay between attempts.
 const CREATED_WITHIN: Duration = Duration::from_secs(30);
 const RETRY_DELAY: Duration = Duration::from_millis(200);
-/// Time for a request without a response to reach the edge.
+/// Time allowed for a request to reach the edge when no response is expected.
 const SENT_WITHIN: Duration = Duration::from_millis(200);
 
 /// The state in which a client vanishes.
@@ -68,9 +68,9 @@ type Established = Box<dyn Any>;
 
 /// A device with its resources.
 pub(super) struct FleetDevice {
-    /// The id of its application, which is also a oneM2M AE.
+    /// The id of the device's application, which is also a oneM2M AE.
     name: String,
-    /// The path at which its notification channel is polled.
+    /// The path at which the device polls its notification channel.
     poll: String,
 }
 
@@ -249,7 +249,7 @@ impl FleetDevice {
     }
 }
 
-/// Sends a request that creates a resource, again while the cluster is busy, and returns the body of the response.
+/// Sends a create request, retrying while the cluster is busy, and returns the response body.
 async fn created(
     what: &str,
     mut create: impl AsyncFnMut() -> Result<(u16, String), http::Error>,
@@ -284,7 +284,7 @@ async fn leave_unanswered(mut stream: TcpStream, request: String) -> io::Result<
     let mut response = Vec::new();
     tokio::select! {
         () = sleep(SENT_WITHIN) => Ok(Box::new(stream)),
-        _ = stream.read_buf(&mut response) => Err(io::Error::other(format!("an early response: {}", response.escape_ascii()))),
+        _ = stream.read_buf(&mut response) => Err(io::Error::other(format!("unexpected early response: {}", response.escape_ascii()))),
     }
 }
 
@@ -294,7 +294,7 @@ async fn send_until(stream: &mut TcpStream, bytes: &[u8], expected: &[u8]) -> io
     let mut response = Vec::new();
     while find(&response, expected).is_none() {
         if stream.read_buf(&mut response).await? == 0 {
-            return Err(io::Error::other(format!("closed after {}", response.escape_ascii())));
+            return Err(io::Error::other(format!("connection closed after receiving {}", response.escape_ascii())));
         }
     }
     Ok(())
@@ -313,7 +313,7 @@ async fn register_lwm2m(mut client: coap::Client, endpoint: &str) -> io::Result<
     request.payload = "</1/0>,</3/0>,</3303/0>".into();
     match client.send(request).await?.code {
         Code::CREATED => Ok(Box::new(client)),
-        code => Err(io::Error::other(format!("the registration got {code}"))),
+        code => Err(io::Error::other(format!("LwM2M registration failed with {code}"))),
     }
 }
 
